@@ -31,7 +31,9 @@ IMAGES = ["localhost/zcache:1", "localhost/zcache:2"]
 PREVIOUS = "localhost/zcache:previous"
 SANDBOX = "localhost/sandbox:1"
 CONTROLLERS = ("daemonset,serviceaccount,persistentvolume-binder,pvc-protection,pv-protection,garbagecollector,"
-               "nodelifecycle,resourcequota,job,root-ca-certificate-publisher-controller")
+               "nodelifecycle,resourcequota,job,statefulset,deployment,replicaset,"
+               "root-ca-certificate-publisher-controller")
+API_SERVICE = "10.214.255.1"  # the address of the Service `kubernetes`
 
 # Process 1 of a node. The kubelet would set the sysctls for the whole machine, so plain files cover them.
 BOOT = """
@@ -52,6 +54,7 @@ ip link set lo up
 ip address add "10.214.0.1$1/24" dev eth0
 ip link set eth0 up
 ip route add "10.214.$((3 - $1)).0/24" via "10.214.0.1$((3 - $1))"
+ip route add 10.214.255.0/24 via 10.214.0.1
 containerd --config containerd.toml >/var/log/containerd 2>&1 &
 until [ -S /run/containerd/containerd.sock ]; do sleep 0.2; done
 for archive in ../*.tar; do ctr -n k8s.io images import "$archive" >>/var/log/import 2>&1; done
@@ -141,6 +144,21 @@ def write_layer(path, layer, images, env):
         add_member(archive, "manifest.json", json.dumps(manifest).encode())
 
 
+def relay_api_service():
+    """Connects pods to the API server, in place of kube-proxy."""
+    def copy(source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
+
+    with socket.create_server((API_SERVICE, 443)) as server:
+        while True:
+            ends = server.accept()[0], socket.create_connection((HOST, 6443))
+            for pair in ends, ends[::-1]:
+                threading.Thread(target=copy, args=pair, daemon=True).start()
+
+
 class Cluster:
     def __init__(self, work, binary):
         self.work, self.binary, self.processes, self.nodes = work, binary, [], {}
@@ -203,7 +221,7 @@ class Cluster:
                    "--advertise-client-urls", "http://127.0.0.1:2379")
         self.start("kube-apiserver", "--etcd-servers", "http://127.0.0.1:2379", "--advertise-address", HOST,
                    "--cert-dir", "certificates", "--service-cluster-ip-range", "10.214.255.0/24",
-                   "--token-auth-file", "tokens", "--authorization-mode", "AlwaysAllow", "--allow-privileged",
+                   "--token-auth-file", "tokens", "--authorization-mode", "RBAC", "--allow-privileged",
                    "--service-account-issuer", "https://cluster", "--service-account-signing-key-file", "key",
                    "--service-account-key-file", "key", "--kubelet-preferred-address-types", "InternalIP")
 
@@ -217,7 +235,7 @@ class Cluster:
         self.start("kube-scheduler", *common)
 
     def container_defaults(self):
-        """Gives containers this machine's programs below /machine, so that the image for workloads can be small."""
+        """Gives containers this machine's programs below /machine, so that an image with PyTorch can be small."""
         spec = json.loads(self.run("ctr", "oci", "spec"))
         spec["mounts"] += [{"destination": "/machine" + path, "source": path, "type": "bind", "options": ["bind", "ro"]}
                            for path in ("/usr", "/etc/alternatives")]
@@ -275,11 +293,13 @@ class Cluster:
             server.sendto(header + query[12:end + 4] + b"".join(records), client)
 
     def boot(self, previous_binary):
-        for command in "link set lo up", "link add lan up type bridge", f"address add {HOST}/24 dev lan":
+        for command in "link set lo up", "link add lan up type bridge", f"address add {HOST}/24 dev lan", \
+                f"address add {API_SERVICE}/32 dev lan":
             self.run("ip", *command.split())
         dns = socket.socket(type=socket.SOCK_DGRAM)
         dns.bind((HOST, 53))
         threading.Thread(target=self.serve_dns, args=[dns], daemon=True).start()
+        threading.Thread(target=relay_api_service, daemon=True).start()
         write_images(self.work + "/images.tar", self.binary, [(IMAGES, ["zcache"]), ([SANDBOX], ["sleep", "1000000"])])
         write_images(self.work + "/previous.tar", previous_binary, [([PREVIOUS], ["zcache"])])
         self.start_control_plane()

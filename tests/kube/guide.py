@@ -1,51 +1,109 @@
 # SPDX-License-Identifier: Apache-2.0
 """The scenarios of `tests/kube/csi --guide`, which apply the manifests of docs/guide/kubernetes.md in their order."""
 
+import contextlib
 import io
+import json
 import pathlib
 import re
 import tarfile
+import threading
 
 import yaml
-from cluster import IMAGES, NODES, add_member, wait_for, write, write_layer
+from cluster import IMAGES, NODES, PREVIOUS, add_member, wait_for, write, write_layer
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUCKET = "my-bucket"
-TRAIN = "localhost/train:1"
+TRAIN, PROVISIONER = "localhost/train:1", "localhost/provisioner:1"
 SAMPLES = {f"imagenet/train/{i % 2}/{i}.ppm": b"P6 1 1 255\n" + bytes([i, i, i]) for i in range(64)}
+CONTROL = {"csi": {"driver": "zcache.csi", "volumeAttributes": {"control": "true"}}}
+# Sends each allowed request for the path in its argument, and prints the responses.
+PROBE = """
+import http.client, json, socket, sys
+responses = []
+for route in "status", "cached", "warm", "follow", "locate", "refresh":
+    c = http.client.HTTPConnection("zcache")
+    c.sock = socket.socket(socket.AF_UNIX)
+    c.sock.connect("/run/zcache/pod.sock")
+    body = None if route == "status" else json.dumps({"paths": [sys.argv[1]]})
+    c.request("POST" if body else "GET", "/v1/" + route, body)
+    r = c.getresponse()
+    responses.append((r.status, r.read().decode()))
+print(json.dumps(responses))
+"""
+# Reads the volumes /data and /old in turn, and prints the bytes and the median ratio of their times for each pattern.
+READ_IN_TURN = """
+import glob, statistics, time
+def read(paths):
+    start, size = time.perf_counter(), 0
+    for path in paths:
+        with open(path, "rb", buffering=0) as f:
+            while n := len(f.read(1 << 20)):
+                size += n
+    return time.perf_counter() - start, size
+for name, pattern, repeats in ("a large file", "00", 1), ("small files", "[1-3]?", 5):
+    new, old = (glob.glob(f"{top}/train/{pattern}") * repeats for top in ("/data", "/old"))
+    size = read(new)[1]
+    assert read(old)[1] == size > 0
+    ratios = [read(new)[0] / read(old)[0] if i % 2 else 1 / read(old)[0] * read(new)[0] for i in range(101)]
+    print(f"   {name}, {size} bytes: {statistics.median(ratios):.2f} times the previous release's time")
+"""
 
 
-def write_train_image(cluster):
+def write_images(cluster, provisioner):
+    layer = io.BytesIO()
+    with tarfile.open(fileobj=layer, mode="w") as root:
+        root.add(provisioner, "csi-provisioner")
+    write_layer(cluster.work + "/provisioner.tar", layer, [([PROVISIONER], ["/csi-provisioner"])], [])
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as root:
         root.add(cluster.binary, "opt/zcache")
+        root.add(ROOT / "python/src/zcache", "python/zcache")
+        root.add(ROOT / "examples/two_nodes.py", "two_nodes.py")
         links = {"usr": "/machine/usr", "etc/alternatives": "/machine/etc/alternatives",
                  **{name: "usr/" + name for name in ("bin", "lib", "lib64")}}
         for name, target in links.items():
             add_member(root, name, type=tarfile.SYMTYPE, linkname=target)
         add_member(root, "tmp", type=tarfile.DIRTYPE, mode=0o1777)
     write_layer(cluster.work + "/train.tar", layer, [([TRAIN], ["sh"])],
-                ["PATH=/opt:/usr/bin", "AWS_EC2_METADATA_DISABLED=true"])
+                ["PATH=/opt:/usr/bin", "PYTHONPATH=/python", "OMP_NUM_THREADS=1", "AWS_EC2_METADATA_DISABLED=true",
+                 "PET_REDIRECTS=1", "PET_TEE=1"])  # the torchrun of Debian 12 fails with their defaults
 
 
 class Guide:
     def __init__(self, test):
         self.test, self.cluster, self.store = test, test.cluster, test.store
-        self.downloads = []
-        self.store.filter = self.record
+        self.downloads, self.held, self.flowing = [], [], threading.Event()
+        self.holds = lambda request: False
+        self.store.filter, self.store.lock = self.record, contextlib.nullcontext()  # a held request holds no others
         self.text = (ROOT / "docs/guide/kubernetes.md").read_text("utf-8")
         self.text = self.text.replace("registry.example.org/zcache", IMAGES[0])
         self.text = self.text.replace("registry.example.org/train", TRAIN).replace("/imagenet", "/guide/imagenet")
-        for key, data in SAMPLES.items():
+        for key, data in {**SAMPLES, "imagenet/labels.txt": b"cat dog", "imagenet/late/file": b"late"}.items():
             test.client.put_object(Bucket=BUCKET, Key="guide/" + key, Body=data)
-        self.cluster.api("/api/v1/namespaces", {"metadata": {
-            "name": "lab", "labels": {"pod-security.kubernetes.io/enforce": "baseline"}}})
-        test.put_keys("lab", "keys", "first")
+        for namespace in "lab", "rival":
+            self.cluster.api("/api/v1/namespaces", {"metadata": {
+                "name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "baseline"}}})
+            test.put_keys(namespace, "keys", "first")
 
     def record(self, request):
         if request.operation == "GetObject" and request.key.startswith("guide/"):
             self.downloads.append(request.key)
+        if self.holds(request):
+            self.held.append(request.key)
+            self.flowing.wait(600)
         return self.store.decide(request)
+
+    @contextlib.contextmanager
+    def holding(self, operation, part_of_key):
+        """Delays the matching requests until the block ends, and lists them in `held`."""
+        self.held.clear()
+        self.flowing.clear()
+        self.holds = lambda request: request.operation == operation and part_of_key in request.key
+        try:
+            yield
+        finally:
+            self.flowing.set()
 
     def manifests(self, heading):
         section = re.search(rf"^#+ {heading}\n(.*?)(?=^#|\Z)", self.text, re.M | re.S)[1]
@@ -75,14 +133,17 @@ class Guide:
         assert found == {outcome}, logs
         return logs
 
-    def start_pod(self, name, volume, node=NODES[0], namespace="lab"):
-        """Starts an idle pod with the volume at /data. Returns a function that runs a command in it."""
+    def start_pod(self, name, volume, namespace="lab", control=True, sub_path="", old=None):
+        """Starts an idle pod with `volume` at /data and `old` at /old. Returns a function that runs a command in it."""
+        volumes = {"/data": volume, "/old": old, "/run/zcache": control and CONTROL}
+        volumes = {path: {"name": path.rpartition("/")[2], **entry} for path, entry in volumes.items() if entry}
+        mounts = [{"name": entry["name"], "mountPath": path} for path, entry in volumes.items()]
+        mounts[0]["subPath"] = sub_path
         self.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
-            "nodeName": node, "terminationGracePeriodSeconds": 1,
+            "nodeName": NODES[0], "terminationGracePeriodSeconds": 1,
             "securityContext": {"runAsUser": 1000, "fsGroup": 1000},
-            "containers": [{"name": "main", "image": TRAIN, "command": ["sleep", "100000"],
-                            "volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
-            "volumes": [{"name": "data", **volume}]}}, namespace=namespace)
+            "containers": [{"name": "main", "image": TRAIN, "command": ["sleep", "100000"], "volumeMounts": mounts}],
+            "volumes": list(volumes.values())}}, namespace=namespace)
         path = f"/api/v1/namespaces/{namespace}/pods/{name}"
         wait_for(lambda: self.cluster.api(path)["status"]["phase"] == "Running", f"{name} does not start")
         return lambda *command, check=True: self.kubectl("exec", name, "--", *command, namespace=namespace, check=check)
@@ -106,12 +167,13 @@ class Guide:
                                     namespace="zcache") for pod in self.cluster.pods("zcache"))
 
     def upgrade(self):
-        self.test.helm("upgrade", "--reuse-values")
+        self.test.helm("upgrade", "--reuse-values", "--set",
+                       f"controller.enabled=true,controller.provisionerImage={PROVISIONER}")
 
     # ---------------------------------------------------------------- scenarios
 
     def a_volume_of_the_previous_release_works_through_the_upgrade(self):
-        old = self.start_pod("old", self.inline("old", writable="true"))
+        old = self.start_pod("old", self.inline("old", writable="true"), control=False)
         old("sh", "-c", "echo before >/data/before")
         self.upgrade()
         assert old("sh", "-c", "echo after >/data/after; cat /data/before") == "before\n"
@@ -119,33 +181,142 @@ class Guide:
         assert "has no control socket" in old("zcache", "warm", "/data", check=False)
         wait_for(lambda: "namespace lab, volume data, 1 pod: old" in self.on_daemons("status", "/zcache/data"),
                  "the status does not name the pod")
+        self.kubectl("delete", "pod", "old")
 
-    def the_claims_are_bound(self):
-        """The cluster has no provisioner, so the volumes are written here."""
+    def claims_are_bound_and_a_mistake_appears_in_their_events(self):
         *classes, data, runs = self.manifests("Claiming storage")
-        for entry, claim, below in zip(classes, (data, runs), ("", "/lab/runs"), strict=True):
-            name, parameters = claim["metadata"]["name"], entry["parameters"]
-            attributes = {key: parameters[key] for key in parameters.keys() & {"frozen", "writable"}}
-            self.apply(claim, {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": {
-                "storageClassName": name, "accessModes": claim["spec"]["accessModes"], "capacity": {"storage": "1Ti"},
-                "csi": {**self.test.csi("", {**attributes, "source": parameters["source"] + below}),
-                        "volumeHandle": name, "nodePublishSecretRef": {"namespace": "lab", "name": "keys"}}}})
+        for entry in classes:
+            entry["parameters"]["endpoint-url"] = self.store.endpoint
+        wrong = {**classes[1], "metadata": {"name": "wrong"}, "parameters": {**classes[1]["parameters"], "subDir": "a"}}
+        self.apply(*classes, data, runs, wrong,
+                   {**runs, "metadata": {"name": "wrong"}, "spec": {**runs["spec"], "storageClassName": "wrong"}})
         self.kubectl("wait", "--for=jsonpath={.status.phase}=Bound", "--timeout=300s", "pvc/imagenet", "pvc/runs")
+        events = "/api/v1/namespaces/lab/events?fieldSelector=involvedObject.name%3Dwrong"
+        wait_for(lambda: "would get the same objects" in json.dumps(self.cluster.api(events)), "no event appears")
+        self.kubectl("delete", "pvc", "wrong")
 
-    def the_job_warms_both_nodes_and_a_reader_downloads_nothing(self):
+    def after_the_warm_up_the_training_downloads_nothing(self):
         self.apply(*self.manifests("Warming the cache"))
         assert all(f"{len(SAMPLES)} files" in log for log in self.finish("warm"))
         assert {pod["spec"]["nodeName"] for pod in self.pods("warm")} == set(NODES)
         assert set(self.downloads) == {"guide/" + key for key in SAMPLES}
         self.downloads.clear()
-        reader = self.start_pod("reader", {"persistentVolumeClaim": {"claimName": "imagenet"}}, NODES[1])
-        assert int(reader("sh", "-c", "cat /data/train/*/* | wc -c")) == sum(map(len, SAMPLES.values()))
+        self.apply(*self.manifests("Training"))
+        logs = self.finish("train")
+        assert not any("LocalitySampler" in log for log in logs), logs  # it warns of samples without an owner
         assert self.downloads == []
+        assert list(self.stored("claims/lab/runs/")) == ["claims/lab/runs/first/checkpoint-000000003.pt"]
+
+    def the_training_resumes_after_the_deletion_of_a_pod(self):
+        service, job = self.manifests("Training")
+        container = job["spec"]["template"]["spec"]["containers"][0]
+        container["args"][0] = container["args"][0].replace("/out/first", "/out/second --epochs 6 --save-every 2")
+        self.kubectl("delete", "--cascade=foreground", "--ignore-not-found", "job/train")
+        with self.holding("PutObject", "checkpoint-000000004"):
+            self.apply(service, job)
+            wait_for(lambda: self.held, "the training does not save twice", 600)
+            [saver] = [pod["metadata"]["name"] for pod in self.pods("train") if pod["spec"]["hostname"] == "train-0"]
+            self.kubectl("delete", "pod", saver, "--grace-period=1", "--wait=false")
+            path = f"/api/v1/namespaces/lab/pods/{saver}"
+            wait_for(lambda: "terminated" in self.cluster.api(path)["status"]["containerStatuses"][0]["state"],
+                     "the container does not stop")
+            assert self.cluster.api(path), "the pod has gone before its checkpoint"
+        logs = self.finish("train")
+        assert all("resuming after step 4" in log for log in logs), logs
+        assert max(self.stored("claims/lab/runs/second/")).endswith("/checkpoint-000000006.pt")
 
     def a_mistyped_path_fails_the_job(self):
         self.warm_job("mistyped", "/data/trian")
         assert "trian: No such file" in self.finish("mistyped", "Failed")[0]
 
+    def another_namespace_gets_nothing_and_a_sub_path_only_its_part(self):
+        claim = {"persistentVolumeClaim": {"claimName": "imagenet"}}
+        part = self.start_pod("part", claim, sub_path="train")
+        assert f"{len(SAMPLES)} files" in part("zcache", "warm", "/data")
+        assert re.match(r"self\t\w{32}\t.*\nowner\t\w{32}\t", part("zcache", "locate", "/data/0/0.ppm"))
+        root = re.search(r"/lab/\w{32}", part("cat", "/proc/self/mountinfo"))[0]
+        rival = self.start_pod("rival", self.inline("rival"), namespace="rival")
+        self.downloads.clear()
+        own = json.loads(part("python3", "-c", PROBE, root + "/train/0/0.ppm"))
+        assert [status for status, _ in own[:5]] == [200] * 5 and "frozen" in own[5][1], own
+        for pod, path in ((part, "/late/file"), (part, "/train/../late"), (rival, "/train/0/0.ppm"),
+                          (rival, "/late/file"), (rival, "")):
+            responses = json.loads(pod("python3", "-c", PROBE, root + path))
+            assert [status for status, _ in responses] == [200] + [403] * 5, responses
+            assert "imagenet" not in str(responses) and (pod is part or "/lab/" not in str(responses)), responses
+        assert self.downloads == []
+        daemon = next(pod for pod in self.cluster.pods("zcache") if pod["spec"]["nodeName"] == NODES[0])
+        with self.cluster.http.open(f"http://{daemon['status']['podIP']}:9836/metrics", timeout=30) as response:
+            assert 'claim="imagenet",pod_name="part"} 1' in response.read().decode()
+        self.kubectl("delete", "pod", "part")
+        self.kubectl("delete", "pod", "rival", namespace="rival")
+
+    def replicas_get_separate_prefixes_that_outlive_their_claims(self):
+        claim = {**self.manifests("Claiming storage")[-1], "metadata": {"name": "out"}}
+        labels = {"app": "replica"}
+        self.apply({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "replica"}, "spec": {
+            "replicas": 2, "podManagementPolicy": "Parallel", "selector": {"matchLabels": labels},
+            "volumeClaimTemplates": [claim], "template": {"metadata": {"labels": labels}, "spec": {
+                "terminationGracePeriodSeconds": 1, "securityContext": {"runAsUser": 1001, "fsGroup": 1001},
+                "containers": [{"name": "main", "image": IMAGES[0],
+                                "volumeMounts": [{"name": "out", "mountPath": "/out"}],
+                                "command": ["sh", "-ec", "mkdir /tmp/a; hostname >/tmp/a/name; cp -a /tmp/a/. /out; "
+                                                         "sleep 100000"]}]}}}})
+        expected = {f"claims/lab/out-replica-{i}/name": f"replica-{i}\n".encode() for i in range(2)}
+        wait_for(lambda: self.stored("claims/lab/out-") == expected, "the replicas do not write their files")
+        self.kubectl("delete", "statefulset/replica", "pvc/out-replica-0", "pvc/out-replica-1")
+        wait_for(lambda: "out-replica" not in json.dumps(self.cluster.api("/api/v1/persistentvolumes")),
+                 "the volumes are not deleted")
+        assert self.stored("claims/lab/out-") == expected
+
+    def the_sidecar_serves_a_pod_without_privileges(self):
+        [pod] = self.manifests("Without FUSE or privileges")
+        pod["spec"]["initContainers"][0]["env"] = [{"name": "AWS_ENDPOINT_URL", "value": self.store.endpoint},
+                                                   {"name": "AWS_EC2_METADATA_DISABLED", "value": "true"}]
+        self.apply(pod)
+        wait_for(lambda: self.cluster.api("/api/v1/namespaces/lab/pods/sidecar")["status"]["phase"] in (
+            "Succeeded", "Failed"), "the pod does not end")
+        assert self.kubectl("logs", "sidecar", "-c", "read") == "b'cat dog'\n"
+
+    def a_warm_up_survives_an_upgrade(self):
+        with self.holding("GetObject", "/late/"):
+            self.warm_job("upgraded", "/data/late")
+            wait_for(lambda: self.held, "the warm-up does not begin")
+            self.upgrade()
+        [log] = self.finish("upgraded")
+        assert "waiting" in log and "1 file" in log, log
+
+    def further_installations_work_beside_the_first(self):
+        """One has the previous release, so the scenario also compares the speed of cached reads."""
+        for name, tree, image in ("new", ROOT, IMAGES[0]), ("old", self.test.options.previous, PREVIOUS):
+            self.cluster.run("helm", "install", name, f"{tree}/deploy/helm", "-n", "zcache", "--wait",
+                             "--values", self.cluster.work + "/values.json", "--set", f"image={image}",
+                             "--set", rf"driverName={name}.csi,nodeSelector.kubernetes\.io/hostname={NODES[0]}")
+        for name, attributes in ("changing", {}), ("frozen", {"frozen": "true"}):
+            new, old = ({"csi": {**self.inline("imagenet", **attributes)["csi"], "driver": driver}}
+                        for driver in ("new.csi", "old.csi"))
+            pod = self.start_pod(name, new, control=False, old=old)
+            pod("sh", "-ec", "for top in /data /old; do cd $top; md5sum --quiet -c sums; done")
+            print(f"   a {name} volume", pod("python3", "-c", READ_IN_TURN), sep="\n", end="")
+            self.kubectl("delete", "pod", name)
+        self.cluster.run("helm", "uninstall", "new", "old", "-n", "zcache", "--wait")
+
+    def an_inline_volume_works_through_a_rollback(self):
+        self.kubectl("delete", "--cascade=foreground", "jobs", "--all")
+        pod = self.start_pod("kept", self.inline("kept", writable="true"), control=False)
+        pod("sh", "-c", "echo before >/data/before")
+        self.cluster.run("helm", "rollback", "zcache", "1", "-n", "zcache")
+        self.test.wait_for_daemons(PREVIOUS)
+        assert pod("sh", "-c", "echo after >/data/after; cat /data/before") == "before\n"
+        self.kubectl("delete", "pod", "kept")
+        assert self.stored("kept/") == {"kept/before": b"before\n", "kept/after": b"after\n"}
+
     def scenarios(self):
-        return (self.a_volume_of_the_previous_release_works_through_the_upgrade, self.the_claims_are_bound,
-                self.the_job_warms_both_nodes_and_a_reader_downloads_nothing, self.a_mistyped_path_fails_the_job)
+        return (self.a_volume_of_the_previous_release_works_through_the_upgrade,
+                self.claims_are_bound_and_a_mistake_appears_in_their_events,
+                self.after_the_warm_up_the_training_downloads_nothing,
+                self.the_training_resumes_after_the_deletion_of_a_pod, self.a_mistyped_path_fails_the_job,
+                self.another_namespace_gets_nothing_and_a_sub_path_only_its_part,
+                self.replicas_get_separate_prefixes_that_outlive_their_claims,
+                self.the_sidecar_serves_a_pod_without_privileges, self.a_warm_up_survives_an_upgrade,
+                self.further_installations_work_beside_the_first, self.an_inline_volume_works_through_a_rollback)
