@@ -66,7 +66,8 @@ resources:
     memory: 512Mi
   limits:
     memory: 64Gi
-# The resources of the CSI driver's container. Default: requests of 10m and 32Mi.
+# The resources of the CSI driver's container. Default: requests of 10m and 32Mi. Set no low memory limit, because one
+# pod's commands can take over 100Mi.
 driverResources: {}
 
 # The placement of the daemons and their keepers. Volumes work only on the nodes that run zcache.

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The limits on the work that pods give the daemon, and their handles for that work. A pod can take
- * at most half of its namespace's allowance, and all pods at most half of the daemon's connections. */
+ * at most half of its namespace's allowance, and all pods at most 896 of the daemon's 1024
+ * connections. */
 #include "control/csi/pods.h"
 
 #include <errno.h>
@@ -14,6 +15,8 @@ static const struct {
     unsigned pod, namespace, node;
 } limits[POD_RESOURCES] = {
     [POD_USES_REQUEST] = {"requests", 32, 64, 384},
+    [POD_USES_STATUS] = {"requests for the status", 16, 32, 128},
+    [POD_USES_POLL] = {"requests of prefetch jobs", POD_FOLLOW_JOBS, 2 * POD_FOLLOW_JOBS, 256},
     [POD_USES_WARM] = {"warm-ups", 2, 4, 128},
     [POD_USES_FOLLOW] = {"prefetch jobs", POD_FOLLOW_JOBS, 2 * POD_FOLLOW_JOBS, 256},
 };

@@ -334,15 +334,25 @@ static int pod_serve(struct pod_call *c, struct zc_server_req *q, struct zc_erro
     return c->op == POD_FOLLOW ? pod_answer_follow(c, q, err) : pod_answer_plain(c, q, err);
 }
 
+/* Requests that wait for a silent store must not block the status, which names that store, or end the
+ * prefetch jobs of other volumes. */
+static enum pod_resource pod_resource_of(enum pod_op op)
+{
+    if (op == POD_STATUS)
+        return POD_USES_STATUS;
+    return op == POD_FOLLOW ? POD_USES_POLL : POD_USES_REQUEST;
+}
+
 static void pod_answer(void *user, struct zc_server_req *q)
 {
     struct csi_pod *pod = user;
     struct pod_call c = {.pod = pod, .op = (enum pod_op)(q->route - pod_routes)};
     struct zc_error err = {0};
-    int r = pod_acquire(pod, POD_USES_REQUEST, &err);
+    enum pod_resource resource = pod_resource_of(c.op);
+    int r = pod_acquire(pod, resource, &err);
     if (r == 0) {
         r = pod_serve(&c, q, &err);
-        pod_release(pod, POD_USES_REQUEST);
+        pod_release(pod, resource);
     }
     if (r < 0)
         pod_fail(q, pod_status_of(r), pod_response_text(err.text, c.scope));

@@ -21,7 +21,14 @@ struct csi_pods {
     struct zc_list all;          /* changed under both locks */
 };
 
-enum pod_resource { POD_USES_REQUEST, POD_USES_WARM, POD_USES_FOLLOW, POD_RESOURCES };
+enum pod_resource {
+    POD_USES_REQUEST, /* one that may wait for the store, even after its caller has gone */
+    POD_USES_STATUS,
+    POD_USES_POLL, /* a request of a follow job */
+    POD_USES_WARM,
+    POD_USES_FOLLOW,
+    POD_RESOURCES
+};
 
 /* The daemon numbers the follow jobs and cache marks of all tenants in sequence, and its successor
  * starts again. So a pod gets a random handle, which is valid only on its socket and for one daemon. */

@@ -228,6 +228,17 @@ def test_floods_are_refused_and_starve_no_other_pod(cluster):
         neighbour.run("zcache", "warm", "/mnt/data/test")
 
 
+def test_requests_for_a_silent_store_block_neither_the_status_nor_prefetching(cluster):
+    pod = cluster.pod("stalled")
+    cluster.flowing.clear()
+    cluster.proxy.filter = lambda request: None if cluster.flowing.wait(120) else Rejection(0)
+    commands = [cluster.start(pod, "zcache", "locate", "/mnt/data/train/0") for _ in range(33)]
+    wait_for(lambda: any(command.poll() for command in commands), message="no request is refused")
+    assert "already runs 32 requests" in pod.run("zcache", "refresh", "/mnt/data", status=1)
+    assert "a Kubernetes volume" in pod.run("zcache", "status")
+    assert pod.requests(("follow", {}))[0][0] == 200
+
+
 def test_further_warm_ups_of_a_namespace_wait_and_others_do_not(cluster):
     first, second, third = (cluster.pod(name) for name in ("first", "second", "third"))
     other = cluster.pod("other", "theirs", "others")
