@@ -23,6 +23,7 @@
 #define WARM_BAR_NS (ZC_NS_PER_S / 4)
 #define WARM_STALL_NS (5 * ZC_NS_PER_S)
 #define WARM_RETRY_US 500000
+#define WARM_RESTARTS_MAX 5 /* the warm-ups of other tenants can keep expiring a mark */
 
 static const struct zc_opt warm_rows[] = {
     {"parallel", 'p', ZC_OPT_UINT, ZC_CLI(parallel), "N",
@@ -59,6 +60,7 @@ struct warm_job {
     int64_t heard_ns;                 /* its last line */
     unsigned mark;                    /* with which that request was sent */
     bool postponed;                   /* its last request must be repeated after a pause */
+    unsigned restarts;
 };
 
 static void warm_line(struct zc_call *c, const char *line, size_t n)
@@ -167,7 +169,15 @@ static struct zc_call warm_call(const struct zc_cli *c, struct zc_path_group *g,
                             .user = j};
 }
 
-/* Has another daemon taken the mount over (zcache-upgrade(1))? It gets the request, too; what is
+/* Sends the whole list again, because without their mark, nothing reports the eviction of the earlier
+ * requests' files. */
+static void warm_restart(struct zc_path_group *g, struct warm_job *j)
+{
+    *j = (struct warm_job){.heard_ns = j->heard_ns, .restarts = j->restarts + 1};
+    g->sent = 0;
+}
+
+/* Has another daemon taken the mount over (zcache-upgrade(1))? It gets the list, too; what is
    cached costs it nothing. */
 static bool warm_moved(struct zc_path_group *g, struct warm_job *j, int result)
 {
@@ -175,9 +185,15 @@ static bool warm_moved(struct zc_path_group *g, struct warm_job *j, int result)
     pid_t pid = cut ? zc_client_pid(g->socket, NULL) : 0;
     if (pid == 0 || pid == j->pid)
         return false;
-    j->now = (struct zc_warm_stats){0};
-    g->sent = j->from;
+    warm_restart(g, j);
     return true;
+}
+
+/* A pod's mark lasts only as long as the driver and the daemon. */
+static bool warm_lost_mark(const struct zc_path_group *g, const struct warm_job *j)
+{
+    return zc_pod_is_socket(g->socket) && j->from > 0 && j->now.mark && j->now.mark != j->mark &&
+           j->restarts < WARM_RESTARTS_MAX;
 }
 
 /* Repeats a pod's request while the driver is being replaced, silent or at a limit. As with a read in
@@ -219,6 +235,8 @@ static bool warm_round(struct warm_view *w, struct zc_call *calls, struct zc_err
             *err = calls[i].err;
         else if (!w->jobs[i].now.finished)
             zc_error_set(err, -ECONNRESET, "the daemon exited before it had finished");
+        else if (warm_lost_mark(&w->groups[i], &w->jobs[i]))
+            warm_restart(&w->groups[i], &w->jobs[i]);
     }
     return any;
 }

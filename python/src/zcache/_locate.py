@@ -41,7 +41,9 @@ def _run(program: str, lines: bytes, seconds: float) -> tuple[bytes, str]:
         process.kill()
         threading.Thread(target=process.__exit__, args=(None, None, None), name="zcache-locate", daemon=True).start()
         raise
-    return output, errors.decode(errors="replace").strip().partition("\n")[0]
+    message = errors.decode(errors="replace").strip()
+    first = message.partition("\n")[0]
+    return output, message if first.endswith(":") else first  # a colon introduces lines for a pod's manifest
 
 
 class Lookup:

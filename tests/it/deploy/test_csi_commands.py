@@ -276,6 +276,33 @@ def test_a_warm_up_survives_a_replacement(cluster, replaced):
     assert "(100.0%)" in pod.run("zcache", "status", "/mnt/data/train")
 
 
+@pytest.mark.parametrize("cluster", [("--cache-size", "64MiB")], indirect=True)
+@pytest.mark.parametrize("replaced", ["driver", "daemon"])
+def test_a_list_that_does_not_fit_fails_despite_a_replacement(cluster, replaced):
+    for i in range(20):
+        cluster.put(f"ours/large/{i // 10}/{i}", os.urandom(4 << 20))
+    pod = cluster.pod("warm")
+    cluster.flowing.clear()
+    held = []
+
+    def hold_second_half(request):
+        if "/large/1/" in request.key:
+            held.append(request.key)
+            cluster.flowing.wait(120)
+    cluster.proxy.filter = hold_second_half
+    # The filler puts each half into its own request.
+    warm = cluster.start(pod, "sh", "-c", "(echo /mnt/data/large/0; yes /mnt/data/train/0 | head -n 15000; "
+                                          "echo /mnt/data/large/1) | zcache warm -f -")
+    wait_for(lambda: held)
+    if replaced == "driver":
+        cluster.node.kill()
+        cluster.node.start()
+    else:
+        cluster.node.zc.ok("upgrade", "--program", successor(cluster.node.zc), cluster.node.point)
+    cluster.flowing.set()
+    assert warm.wait(120) == 1 and re.search("evicted|full cache", warm.stdout.read())
+
+
 def successor(zc):
     subprocess.run(["cp", zc.binary, zc.binary + "-next"], check=True)
     return zc.binary + "-next"
@@ -313,6 +340,9 @@ def test_a_command_that_cannot_work_names_the_cause(cluster):
         assert "has no control socket" in output and "root" not in output
     volume_line, mount_line = re.findall(r"^    - (.*)", output, re.M)
     assert '{control: "true"}' in volume_line and "mountPath: /run/zcache" in mount_line
+    sampler = ("from zcache._locate import Lookup; lookup = Lookup(lambda _: '/mnt/data/train/0', 'zcache', 60); "
+               "lookup.codes([0]); print(lookup.problem)")  # LocalitySampler warns with this text
+    assert mount_line in plain.run("/usr/bin/python3", "-Bc", sampler)
 
     pod = cluster.pod("pod")
     for command in "warm", "status", "refresh":
