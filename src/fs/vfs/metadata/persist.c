@@ -56,6 +56,8 @@ void vfs_persist(struct zc_vfs *v, struct vfs_dir *d)
 bool vfs_restore(struct zc_vfs *v, struct vfs_dir *d, bool any)
 {
     struct vfs_pages r = {.v = v, .d = d};
+    if (d->edits) /* the kept listing could hide this mount's files, and show those that it deleted */
+        return false;
     /* The directory's lock is held over the index's read transaction: a page cache look-up, seldom
      * more. */
     int err = zc_cache_get_listing(v->cache, vfs_listing_key(d), vfs_pages_take, &r);
