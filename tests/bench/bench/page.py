@@ -22,7 +22,7 @@ import re
 import textwrap
 from typing import Any
 
-from .measure import TOLERANCE, show
+from .measure import TOLERANCE, Line, show
 
 RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline|range|verdict))?(?:~([\w-]+))?\}")
 SECTION = re.compile(r"^\{(\w+)\}$", re.M)
@@ -69,7 +69,9 @@ def verdict(ours: dict[str, Any], theirs: dict[str, Any]) -> str:
     shorter, longer = sorted([ours, theirs], key=lambda line: line["median"])
     if is_noise(ours, theirs) or longer["median"] <= (1 + TOLERANCE) * shorter["median"]:
         return "a tie"
-    factors = dict.fromkeys(f"{a / b:.1f}" for a, b in zip(bounds(longer), reversed(bounds(shorter)), strict=True))
+    ratio = Line("", "", "s")  # formed per round, like the ratios of the page
+    ratio.ours, ratio.theirs = longer["ours"], shorter["ours"]
+    factors = dict.fromkeys(f"{factor:.1f}" for factor in bounds(ratio.as_json()))
     return f"{' to '.join(factors)} times as {'fast' if ours is shorter else 'slow'}"
 
 

@@ -139,19 +139,20 @@ def test_rounds_are_added_until_the_baseline_agrees_with_itself(monkeypatch, bas
     assert len(measured) == expected
 
 
-@pytest.mark.parametrize("ours, theirs, repeats, expected", [
-    ((1, 2, 3), (4, 5, 6), True, "2 s, 2.5 times as fast"),
-    ((1, 2, 3), (4, 5, 6), False, "1 to 3 s, 1.3 to 6.0 times as fast"),
-    ((4, 5, 6), (1, 2, 3), True, "5 s, 2.5 times as slow"),
-    ((1, 2, 4.5), (4, 5, 6), False, "1 to 4.5 s, a tie"),
-    ((4.7, 4.8, 4.9), (5, 5.1, 5.2), True, "4.8 s, a tie"),
+@pytest.mark.parametrize("ours, theirs, expected", [
+    ([1.9, 2, 2.1], [4.8, 5, 5.2], "2 s, 2.5 times as fast"),
+    ([2, 3, 2], [4, 5, 6], "2 to 3 s, 1.7 to 3.0 times as fast"),
+    ([2, 2.18, 2], [5, 4.6, 5], "2 s, 2.1 to 2.5 times as fast"),  # only the ratio disagrees with itself
+    ([4.8, 5, 5.2], [1.9, 2, 2.1], "5 s, 2.5 times as slow"),
+    ([1, 2, 4.5], [4, 5, 6], "1 to 4.5 s, a tie"),
+    ([4.7, 4.8, 4.9], [5, 5.1, 5.2], "4.8 s, a tie"),
 ])
-def test_a_verdict_claims_no_more_than_its_figures(monkeypatch, ours, theirs, repeats, expected):
+def test_a_verdict_follows_the_rule_of_the_page(monkeypatch, ours, theirs, expected):
     monkeypatch.syspath_prepend(TREE / "tests/bench")
-    lines = [{"name": name, "kind": "value", "unit": "s", "min": low, "median": median, "max": high, "repeats": repeats}
-             for name, (low, median, high) in {"a": ours, "b": theirs}.items()]
-    page = importlib.import_module("bench.page")
-    assert page.fill("{x/a}, {x/a.verdict~b}", {"lines": lines}, "", False) == expected
+    lines = [importlib.import_module("bench.measure").Line(name, name, "s", ratio=False) for name in "ab"]
+    lines[0].ours, lines[1].ours = ours, theirs
+    record = {"lines": [line.as_json() for line in lines]}
+    assert importlib.import_module("bench.page").fill("{x/a}, {x/a.verdict~b}", record, "", False) == expected
 
 
 def printed_times(template, text):
@@ -186,7 +187,7 @@ def test_a_benchmark_run_replaces_only_its_own_figures_in_the_readme(monkeypatch
     identity = {"version": "zcache 9 (abc)", "cores": 5, "processor": "x", "memory": 1, "kernel": "6.1", "disk": "xfs"}
     records = {}
     for value, (section, name, *_) in enumerate(page.RESULT.findall(template), 1):
-        line = {"name": name, "kind": "value", "unit": "s", "runs": 3, "repeats": True}
+        line = {"name": name, "kind": "value", "unit": "s", "runs": 3, "repeats": True, "ours": [value] * 3}
         line |= dict.fromkeys(["min", "median", "max", "ours_median", "theirs_median"], value)
         records.setdefault(section, {"identity": identity, "lines": []})["lines"].append(line)
     new = page.render_readme(summary, records, readme)
@@ -195,7 +196,7 @@ def test_a_benchmark_run_replaces_only_its_own_figures_in_the_readme(monkeypatch
     assert new == readme.replace(page.by_heading(readme)["## Performance"], figures)
     partly = page.render_readme(summary, {"spark": records["spark"]}, readme)
     changed = set(partly.splitlines()) - set(readme.splitlines())
-    assert changed == {row for row in figures.splitlines() if "Spark" in row} != set()
+    assert changed == {row for row in figures.splitlines() if re.match(r"\|.*Spark", row)} != set()
 
 
 @pytest.mark.needs("root")
