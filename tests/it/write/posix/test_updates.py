@@ -116,7 +116,9 @@ def test_a_change_does_not_depend_on_what_is_cached(zc, source, share, state, ch
     mount = place.mount(zc, "--writable", size=str(CACHE))
     cache_file(mount, "a.zip", state)
     # These stores cannot copy parts, so the cache must hold the whole file.
-    if share > 1 and (source.kind == "gcs" or (source.kind == "webhdfs" and change is not append)):
+    # HDFS refuses the write, which is then a lost change. Google fails the upload, which leaves a staged file.
+    loses_write = share > 1 and source.kind == "webhdfs" and change is not append
+    if loses_write or (share > 1 and source.kind == "gcs"):
         with pytest.raises(OSError):
             change(mount.join("a.zip"))
         drop_staged(mount)
@@ -125,6 +127,9 @@ def test_a_change_does_not_depend_on_what_is_cached(zc, source, share, state, ch
         change(mount.join("a.zip"))
         assert has(place, "a.zip", on_disk(change, old, zc.work))
     assert mount.status()["cache"]["used_bytes"] <= CACHE
+    if loses_write:
+        zc.fails("umount", mount, words="writes to 1 file .* 'a.zip'")
+        mount.ended()
     place.delete("a.zip")
 
 
