@@ -2,8 +2,8 @@
 /*
  * The backend interface: asynchronous access to one source, which is one prefix of a store.
  *
- * S3, HDFS and local directories implement the same table of operations. So do the wrappers, such
- * as retry and limit: a wrapper is a backend that holds another backend (layer.h). Callers use the
+ * The backend of every type of store implements the same table of operations. So do the layers,
+ * such as retry and limit: a layer is a backend that wraps another one (layer.h). Callers use the
  * zc_backend_* functions below, which validate their arguments.
  *
  * Paths are relative to the source's root. They are UTF-8, without a leading or trailing '/'; ""
