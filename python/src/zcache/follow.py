@@ -14,6 +14,7 @@ import random
 import subprocess
 import sys
 import threading
+import warnings
 import weakref
 import zlib
 from collections import deque
@@ -25,6 +26,7 @@ from ._program import Paths, each_path, find_program
 from ._proxy import BatchSamplerProxy, Proxy, is_torch
 
 AHEAD = 8192  # how many indices, or batches of indices, are read ahead
+MESSAGE_LINES = 10
 Index = TypeVar("Index")
 
 
@@ -41,11 +43,21 @@ class _Command:
     """The `zcache warm --follow` process of one epoch."""
 
     def __init__(self, words: Sequence[str]) -> None:
-        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
-                                        stderr=subprocess.DEVNULL)
+        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+        self.is_needed = True
         self.lines: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self.writer = threading.Thread(target=self._write, name="zcache-follow", daemon=True)
         self.writer.start()
+        threading.Thread(target=self._report, name="zcache-follow-errors", daemon=True).start()
+
+    def _report(self) -> None:
+        """Warns with the process's last lines if it fails, since the job would otherwise only be slow."""
+        assert self.process.stderr
+        # A buffered reader would hold its lock all the time, also in the copy that a forked worker inherits.
+        with self.process.stderr, open(self.process.stderr.fileno(), "rb", buffering=0, closefd=False) as pipe:
+            message = b"".join(deque(pipe, MESSAGE_LINES)).decode(errors="replace").strip()
+        if self.process.wait() > 0 and self.is_needed:
+            warnings.warn(f"zcache.follow cannot prefetch all files: {message}", RuntimeWarning, stacklevel=1)
 
     def _write(self) -> None:
         assert self.process.stdin
@@ -65,6 +77,7 @@ class _Command:
 
     def end(self) -> None:
         """Terminates the process: files that it has not prefetched by now are no longer needed."""
+        self.is_needed = False
         self.send(None)
         self.process.terminate()
         self.process.wait()
@@ -337,7 +350,8 @@ def follow(sampler: Iterable[Index], paths: Sequence[Paths] | Callable[[Any], Pa
 
     The wrapper yields the same indices in the same order, also when a job resumes in the middle of an epoch: the
     state that StatefulDataLoader saves covers exactly the samples that it has consumed. zcache prefetches a window
-    of files ahead of the reader. Without a mount, or without the program, nothing is prefetched.
+    of files ahead of the reader. Without a mount, or without the program, nothing is prefetched. If the program
+    fails, a RuntimeWarning gives its message.
 
     Training frameworks divide the samples among the ranks as they would without the wrapper. Around a
     DistributedSampler, it is an instance of that sampler's class."""

@@ -342,7 +342,10 @@ def test_a_command_that_cannot_work_names_the_cause(cluster):
     assert '{control: "true"}' in volume_line and "mountPath: /run/zcache" in mount_line
     sampler = ("from zcache._locate import Lookup; lookup = Lookup(lambda _: '/mnt/data/train/0', 'zcache', 60); "
                "lookup.codes([0]); print(lookup.problem)")  # LocalitySampler warns with this text
-    assert mount_line in plain.run("/usr/bin/python3", "-Bc", sampler)
+    follower = ("import threading, zcache; sampler = zcache.follow([0], ['/mnt/data/train/0']); assert list(sampler); "
+                "[thread.join() for thread in threading.enumerate() if thread.daemon]")
+    for program in sampler, follower:
+        assert mount_line in plain.run("/usr/bin/python3", "-Bc", program)
 
     pod = cluster.pod("pod")
     for command in "warm", "status", "refresh":
