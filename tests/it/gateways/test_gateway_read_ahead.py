@@ -33,6 +33,10 @@ class Store(OddStore):
                 self.release.wait()
         return False
 
+    def etag(self, key):
+        """No object changes, and the default would hash up to 64 MiB for each request."""
+        return f'"{key}"'
+
     def end(self):
         return max((end for _, end in self.ranges), default=0)
 
@@ -162,6 +166,7 @@ def test_an_open_without_a_length_is_read_ahead_by_what_the_client_takes(zc, sto
     assert store.end() <= offset + most_mib * MIB
 
 
+@pytest.mark.usefixtures("idle_clock")  # Downloads start again if a write to the cache disk takes three seconds.
 @pytest.mark.parametrize("cache", ["8M", "1G"])
 def test_a_scan_without_a_length_downloads_each_byte_once(zc, store, cache):
     data = Pattern(48 * MIB + 5)
