@@ -343,7 +343,7 @@ def test_a_server_dies_and_comes_back(zc, place):
     files = place.fill(lambda prefix: {n: make_bytes(size, prefix + n) for n in ("big", "cold")} |
                        {"cached": make_bytes(5 * MIB, prefix)})
     victim, *others = place.prefixes
-    patient = place.mount(zc, "--metadata-ttl", "indefinite")
+    patient = place.mount(zc, "--metadata-ttl", "indefinite", "--read-timeout", "15m")  # a JVM can start slowly
     hasty = place.mount(zc, "--metadata-ttl", "indefinite", "--read-timeout", "4s")
     for m in (patient, hasty):
         os.listdir(m.join(victim))
