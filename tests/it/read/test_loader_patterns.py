@@ -85,6 +85,34 @@ def test_prefetch_takes_only_the_parts_of_nested_samples_that_are_read(zc, layou
             assert downloaded() == expected
 
 
+@pytest.mark.parametrize("held", ["train/09/", "train/09/a/", "train/30/", "train/30/a/"])
+def test_a_sample_counts_if_it_is_read_before_its_listing_ends(zc, held):
+    class Store(OddStore):
+        def page(self, names, query):
+            if query.get("prefix") == held and "continuation-token" not in query:
+                return names[:-1], names[-2][0]
+            return super().page(names, query)
+
+        def answer(self, request):
+            if "list-type" in request.query and "delimiter" not in request.query and request.query.get("prefix"):
+                request.refuse(403, "AccessDenied")  # so that each directory is listed by itself
+                return True
+            if request.query.get("prefix") == held and "continuation-token" in request.query:
+                was_read.wait()
+            return False
+
+    was_read = threading.Event()
+    with Store({f"train/{i:02}/{name}": b"data" for i in range(32) for name in ("a/x/0", "a/y/0", "b/0")}) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "1h", server=store)
+        os.listdir(m.join("train"))
+        try:
+            assert [m.read(f"train/{i:02}/a/x/0") for i in (9, 2, 30)] == [b"data"] * 3
+        finally:
+            was_read.set()
+        assert m.read("train/17/a/x/0") == b"data"
+        wait_for(lambda: all(store.count(key=f"train/{i:02}/a/x/0") for i in range(32)), 10)
+
+
 @pytest.mark.parametrize("fanout, depth, files", [(4, 4, 10), (2, 8, 10), (8, 3, 5)])
 def test_a_deep_walk_lists_long_pages(zc, fanout, depth, files):
     leaves = ["/".join(path) for path in itertools.product("abcdefgh"[:fanout], repeat=depth)]

@@ -23,12 +23,18 @@ struct sample {
     uint32_t files, dirs, opened;
 };
 
+/* A reader can open the entries of a listing before its end, and nothing would repeat that event. */
+static bool sample_is_known(const struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    return (d->state == VFS_LISTED || d->listing) && d->n <= GROUP;
+}
+
 /* Returns no entries for a directory that is larger or not listed. */
 static struct sample sample_of(const struct vfs_dir *d)
 {
-    zc_assert_locked(&d->lock);
     struct sample s = {0};
-    for (uint32_t i = 0; d->state == VFS_LISTED && d->n <= GROUP && i < d->n; i++) {
+    for (uint32_t i = 0; sample_is_known(d) && i < d->n; i++) {
         if (d->entries[i].flags & VFS_GONE)
             continue;
         if (d->entries[i].flags & VFS_DIR)
@@ -53,7 +59,7 @@ static bool sample_is_opened(struct sample s)
 bool sample_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     zc_assert_locked(&d->lock);
-    if (d->state != VFS_LISTED || d->n > GROUP || d->opened_files & group_bit(index) ||
+    if (!sample_is_known(d) || d->opened_files & group_bit(index) ||
         size_is_large(v, entry_size(d, index)))
         return false;
     bool was_opened = sample_is_opened(sample_of(d));
