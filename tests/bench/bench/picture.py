@@ -66,9 +66,9 @@ def grid_step(most: float) -> float:
 
 
 def curves(lines: Lines, store: str, left: float) -> Iterator[str]:
-    series = {reader: [lines[name]["median"] for name in lines if re.fullmatch(rf"{store}-{reader}-\d+", name)]
+    series = {reader: [lines[name] for name in lines if re.fullmatch(rf"{store}-{reader}-\d+", name)]
               for reader in READERS}
-    most, count = max(map(max, series.values())), len(series["zcache"])
+    most, count = max(epoch["max"] for results in series.values() for epoch in results), len(series["zcache"])
     width, top, bottom, step = 330, 70, 250, grid_step(most)
 
     def x(epoch: int) -> float:
@@ -82,13 +82,14 @@ def curves(lines: Lines, store: str, left: float) -> Iterator[str]:
         yield line(left, y(seconds), left + width, y(seconds), GRID)
         yield text(left - 6, y(seconds) + 4, f"{seconds:g} s", "end")
     yield from (text(x(i), bottom + 18, f"epoch {i + 1}", "middle") for i in range(count))
-    for times, (_, colour) in zip(series.values(), READERS.values(), strict=True):
-        points = [(x(i), y(seconds)) for i, seconds in enumerate(times)]
+    for shift, results, (_, colour) in zip((-9, 0, 9), series.values(), READERS.values(), strict=True):
+        points = [(x(i) + shift, y((epoch["min"] + epoch["max"]) / 2)) for i, epoch in enumerate(results)]
         yield from (line(*a, *b, colour, 'stroke-width="2"') for a, b in itertools.pairwise(points))
-        yield from (f'<circle cx="{a:.1f}" cy="{b:.1f}" r="3.5" fill="{colour}"/>' for a, b in points)
-        if len(times) < count:
+        for (at, _), epoch in zip(points, results, strict=True):
+            yield line(at, y(epoch["min"]), at, y(epoch["max"]), colour, 'stroke-width="7" stroke-linecap="round"')
+        if len(results) < count:
             yield line(*points[-1], x(count - 1), points[-1][1], colour, DASHED)
-            yield text(x(count - 1), points[-1][1] - 7, "extrapolated", "end")
+            yield text(x(count - 1), points[-1][1] + 15, "extrapolated", "end")
 
 
 def epochs(lines: Lines) -> str:
