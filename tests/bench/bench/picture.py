@@ -89,7 +89,7 @@ def curves(lines: Lines, store: str, left: float) -> Iterator[str]:
             yield line(at, y(epoch["min"]), at, y(epoch["max"]), colour, 'stroke-width="7" stroke-linecap="round"')
         if len(results) < count:
             yield line(*points[-1], x(count - 1), points[-1][1], colour, DASHED)
-            yield text(x(count - 1), points[-1][1] + 15, "extrapolated", "end")
+            yield text(x(count - 1), points[-1][1] - 5, "extrapolated", "end")
 
 
 def epochs(lines: Lines) -> str:
