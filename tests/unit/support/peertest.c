@@ -325,7 +325,7 @@ static int world_new(void **state, uint8_t own_weight)
     for (unsigned i = 1; i < 3; i++) {
         w->fakes[i].w = w;
         w->fakes[i].node = i;
-        w->fakes[i].late_ms = 375; /* after the first hedge, before the second */
+        w->fakes[i].late_ms = 125; /* half the shortest wait after which a reader gives up */
         w->fakes[i].ht = ht_start(pt_answer, &w->fakes[i]);
     }
     w->cluster = world_cluster(w, own_weight, 1, 0);
