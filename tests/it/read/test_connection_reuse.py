@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from servers.oddstore import OddStore
-from support.zcache import settle
+from support.zcache import settle, wait_for
 
 
 @pytest.mark.parametrize("readers", [1, 3, 5])
@@ -27,3 +27,19 @@ def test_each_reader_needs_one_connection(zc, readers):
             assert list(pool.map(mount.read, names)) == [name.encode() for name in names]
             settle([mount])
     assert len(connections) == readers
+
+
+@pytest.mark.parametrize("threads", [32, 64])
+def test_downloads_reach_the_connections_of_all_network_threads(zc, threads):
+    """Each thread has its share of the connections, so an uneven division would queue downloads."""
+    names, released = [str(number) for number in range(60)], threading.Event()
+    with OddStore(dict.fromkeys(names, b"data")) as store, ThreadPoolExecutor(len(names)) as pool:
+        mount = zc.mount("s3://bucket", "--prefetch", "off", "--metadata-ttl", "1h", "--max-connections", "64",
+                         "--network-threads", str(threads), server=store)
+        store.answer = lambda request: request.command == "GET" and request.key and not released.wait()
+        reads = [pool.submit(mount.read, name) for name in names]
+        try:
+            wait_for(lambda: all(store.count(key=name) for name in names), 5)
+        finally:
+            released.set()
+        assert [read.result() for read in reads] == [b"data"] * len(names)
