@@ -3,6 +3,7 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from servers.oddstore import OddStore
@@ -43,3 +44,21 @@ def test_downloads_reach_the_connections_of_all_network_threads(zc, threads):
         finally:
             released.set()
         assert [read.result() for read in reads] == [b"data"] * len(names)
+
+
+def test_the_downloads_of_several_sources_use_several_threads(zc):
+    """A disk thread starts with its first write."""
+    sources, together = "abcd", threading.Barrier(4)
+
+    def hold(request):
+        if request.command == "GET" and request.key:
+            together.wait()
+
+    with OddStore({f"{source}/file": source.encode() * 9000 for source in sources}) as store, \
+            ThreadPoolExecutor(len(sources)) as pool:
+        mount = zc.mount([f"/{source}=s3://bucket/{source}" for source in sources], "--prefetch", "off",
+                         "--network-threads", "4", server=store)
+        store.answer = hold
+        list(pool.map(mount.read, [f"{source}/file" for source in sources]))
+    names = [path.read_text() for path in Path(f"/proc/{mount.pid}/task").glob("*/comm")]
+    assert names.count("zc-disk\n") == len(sources)
