@@ -385,6 +385,28 @@ static void rough(struct run *r)
     sim_run(r->sim, 60 * SIM_S);
 }
 
+/* Downloads fill all queues within six seconds, until a round trip takes three. */
+static void congestion(struct run *r)
+{
+    struct sim_config *c = sim_settings(r->sim), was = *c;
+    aim(r, UINT32_MAX);
+    for (int64_t step = 1; step <= 60; step++) {
+        c->delay_min = step * 24 * SIM_MS;
+        c->delay_max = step * 25 * SIM_MS;
+        sim_run(r->sim, 100 * SIM_MS);
+    }
+    sim_run(r->sim, 60 * SIM_S);
+    check(r, "full queues, 60 s: false deaths", (double)r->false_dead, 0);
+    uint32_t x = victim(r);
+    sim_kill(r->sim, x);
+    double slowdown = 3 / interval(r);
+    check(r, "full queues, a kill: all agree, s", nearly_agree(r, 300, 1),
+          slowdown * (notice(r) + 2 * suspicion(r) + spread(r)));
+    *c = was;
+    start(r, x);
+    sim_run(r->sim, 60 * SIM_S);
+}
+
 /* Lifeguard: one in twenty processes stands still for up to two seconds again and again. */
 static void slow(struct run *r)
 {
@@ -558,6 +580,7 @@ static const struct {
     {"replay", replay, true},
     {"lies", lies, true},
     {"hour", hour, true},
+    {"congestion", congestion, true},
     {"again", again, true},
 };
 

@@ -37,6 +37,8 @@
 #define RETRANSMIT_MULT 4 /* transmissions of a rumor, times ceil(log10(N + 1)) */
 #define RETRANSMIT_MIN 8  /* minimum number of transmissions of a rumor */
 
+#define PROBE_HISTORY 16 /* recent probes whose acks are timed */
+
 #define INCARNATION_MAX ((uint32_t)1 << 31)
 #define INCARNATION_JUMP ((uint32_t)1 << 20)
 #define CLAIM_ASKS 4                /* pings sent to verify one claim */
@@ -116,6 +118,13 @@ struct probe {
     bool asked_others, tcp_ok;
 };
 
+/* The timing of a recent probe. Its ack counts here even if it came too late for the probe. */
+struct probe_timing {
+    int64_t sent;
+    int64_t round_trip; /* 0 until the ack arrives */
+    uint32_t seq, member;
+};
+
 /* A seed address, and the slot of the member that had this address at the last lookup. */
 struct seed {
     struct zc_swim_addr addr;
@@ -147,7 +156,8 @@ struct zc_swim {
     uint32_t *order; /* member slots in random probe order */
     uint32_t order_n, order_cap, order_at;
     struct probe probe;
-    struct zc_list relays; /* indirect probes run for other nodes */
+    struct probe_timing timings[PROBE_HISTORY]; /* the newest first */
+    struct zc_list relays;                      /* indirect probes run for other nodes */
     unsigned n_relays;
     unsigned health;
 
@@ -279,6 +289,8 @@ void probe_free_relays(struct zc_swim *s);
 /* Asks some members to ping `node` (slot m) indirectly. Returns the number of members asked. */
 unsigned probe_ask_others(struct zc_swim *s, uint32_t seq, uint32_t m, const struct node *node);
 void probe_health(struct zc_swim *s, int delta);
+/* Returns the round-trip time that recent probes suggest for member m, or 0 if it is unknown. */
+int64_t probe_round_trip(const struct zc_swim *s, uint32_t m);
 
 /* ---- swim_rumour.c ---- */
 /* Queues the member's state for gossip. If `late` is set, half of its transmissions count as

@@ -10,6 +10,8 @@
  */
 #include "cluster/gossip/swim_priv.h"
 
+#include <string.h>
+
 #define RELAYS_MAX 240
 
 /* A ping that is sent for another member. */
@@ -24,6 +26,49 @@ void probe_health(struct zc_swim *s, int delta)
 {
     int h = (int)s->health + delta;
     s->health = (unsigned)(h < 0 ? 0 : ZC_MIN(h, HEALTH_WORST));
+}
+
+/* ---- round-trip times ---- */
+
+static void timing_begin(struct zc_swim *s, uint32_t m, uint32_t seq)
+{
+    memmove(s->timings + 1, s->timings, (PROBE_HISTORY - 1) * sizeof(*s->timings));
+    s->timings[0] = (struct probe_timing){.sent = s->now, .seq = seq, .member = m};
+}
+
+static void timing_end(struct zc_swim *s, uint32_t seq)
+{
+    for (struct probe_timing *t = s->timings; t < s->timings + PROBE_HISTORY; t++) {
+        if (t->seq == seq && !t->round_trip)
+            t->round_trip = ZC_MAX(s->now - t->sent, (int64_t)1);
+    }
+}
+
+/* Returns the latest round-trip time of member m, or 0 if it has answered no recent probe. */
+static int64_t timing_latest(const struct zc_swim *s, uint32_t m)
+{
+    for (const struct probe_timing *t = s->timings; t < s->timings + PROBE_HISTORY; t++) {
+        if (t->member == m && t->round_trip)
+            return t->round_trip;
+    }
+    return 0;
+}
+
+/* Congestion delays the acks of several members. The slowest member counts only for itself, because
+ * its process may merely have paused. */
+int64_t probe_round_trip(const struct zc_swim *s, uint32_t m)
+{
+    uint32_t slowest = NONE;
+    int64_t longest = 0, second = 0;
+    for (const struct probe_timing *t = s->timings; t < s->timings + PROBE_HISTORY; t++) {
+        int64_t latest = t->member == slowest ? 0 : timing_latest(s, t->member);
+        second = ZC_MAX(second, ZC_MIN(latest, longest));
+        if (latest > longest) {
+            longest = latest;
+            slowest = t->member;
+        }
+    }
+    return m == slowest ? longest : second;
 }
 
 /* ---- our own round ---- */
@@ -103,6 +148,7 @@ void probe_next(struct zc_swim *s)
                               .member = m,
                               .incarnation = x->incarnation};
     s->stats.probes++;
+    timing_begin(s, m, s->probe.seq);
     part_add(s, node_ping(s, x->node, s->probe.seq));
     bool suspect = x->state == ZC_SWIM_SUSPECT;
     if (suspect) /* it hears of it from us, so that it can refute at once */
@@ -170,6 +216,7 @@ void probe_ack(struct zc_swim *s, uint32_t seq, bool tcp)
         s->probe.tcp_ok |= seq == s->probe.seq;
         return;
     }
+    timing_end(s, seq);
     if (seq == s->probe.seq) {
         s->probe.seq = 0;
         timer_stop(s, &s->probe.timer);

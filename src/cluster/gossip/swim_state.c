@@ -182,6 +182,11 @@ static void suspicion_over(struct zc_swim *s, struct timer *t)
 {
     struct suspicion *p = zc_container_of(t, struct suspicion, timer);
     timer_set(s, t, s->now + p->least);
+    /* Behind full queues, gossip advances once per round trip instead of once per interval. The
+     * measured time is doubled, because the queues may have grown since. */
+    double slowdown = 2 * (double)probe_round_trip(s, p->member) / (double)PROBE_INTERVAL;
+    if ((double)(s->now - p->start) < slowdown * (double)p->least)
+        return;
     claim_make(s, p->member, ZC_SWIM_DEAD, s->members[p->member].incarnation, NULL);
 }
 

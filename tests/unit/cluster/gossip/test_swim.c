@@ -912,6 +912,32 @@ static void test_relayed_pings_are_limited(void **state)
     bench_free(&b);
 }
 
+static void test_round_trip_estimates(void **state)
+{
+    static const struct {
+        const char *name;
+        uint32_t members[4]; /* of the recent probes, the newest first */
+        int64_t ms[4];       /* their round trips; 0: no ack */
+        int64_t of_first, of_other;
+    } cases[] = {
+        {"no acks", {1, 2, 3, 1}, {0, 0, 0, 0}, 0, 0},
+        {"congestion", {1, 2, 3, 1}, {0, 2900, 2000, 3000}, 3000, 2900},
+        {"one member has paused", {2, 1, 1, 3}, {1, 4000, 4500, 2}, 4000, 2},
+        {"that member has answered since", {1, 2, 1, 3}, {3, 1, 4500, 2}, 3, 2},
+    };
+    struct bench b;
+    bench_new(&b);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        for (size_t k = 0; k < 4; k++)
+            b.core->timings[k] = (struct probe_timing){.member = cases[i].members[k],
+                                                       .round_trip = cases[i].ms[k] * MS};
+        if (probe_round_trip(b.core, 1) != cases[i].of_first * MS ||
+            probe_round_trip(b.core, 5) != cases[i].of_other * MS)
+            fail_msg("%s", cases[i].name);
+    }
+    bench_free(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -921,6 +947,7 @@ int main(void)
         cmocka_unit_test(test_name_conflict),
         cmocka_unit_test(test_refutation),
         cmocka_unit_test(test_suspicion_times),
+        cmocka_unit_test(test_round_trip_estimates),
         cmocka_unit_test(test_last_word),
         cmocka_unit_test(test_claims),
         cmocka_unit_test(test_dead),
