@@ -3,7 +3,10 @@
 
 import dataclasses
 import importlib
+import multiprocessing
 import os
+import statistics
+from concurrent.futures import ProcessPoolExecutor
 
 import pytest
 from servers.oddstore import OddStore, Pattern
@@ -12,13 +15,24 @@ from support.paths import ROOT
 
 
 @pytest.fixture
-def run_scenario(zc, monkeypatch):
-    """Runs a scenario of the benchmark with other settings."""
+def run_scenarios(zc, monkeypatch):
+    """Runs copies of a scenario of the benchmark at the same time, with other settings."""
     monkeypatch.syspath_prepend(os.path.join(ROOT, "tests/bench"))
     monkeypatch.setenv("ZCACHE_BENCH_DIR", zc.work)
     cluster, jobs = importlib.import_module("bench.load_cluster"), importlib.import_module("bench.load_jobs")
-    return lambda name, setup, **settings: cluster.measure(dataclasses.replace(jobs.SCENARIOS[name], **settings), setup,
-                                                           zc.binary)
+
+    def run(copies, name, setup, **settings):
+        scenario = dataclasses.replace(jobs.SCENARIOS[name], **settings)
+        with ProcessPoolExecutor(copies, multiprocessing.get_context("spawn"), max_tasks_per_child=1) as pool:
+            runs = [pool.submit(cluster.measure, scenario, setup, zc.binary) for _ in range(copies)]
+            return [each.result() for each in runs]
+
+    return run
+
+
+@pytest.fixture
+def run_scenario(run_scenarios):
+    return lambda *arguments, **settings: run_scenarios(1, *arguments, **settings)[0]
 
 
 @pytest.mark.in_gate
@@ -37,9 +51,12 @@ def test_idle_owners_relay_nothing_for_a_single_reader(zc, idle_clock, size):
 
 
 @pytest.mark.in_gate
-def test_a_congested_cluster_downloads_each_byte_once(run_scenario):
-    """A file takes about three seconds, and so do the queues."""
-    assert run_scenario("spark-deep", "cluster", nodes=4, files=48, directories=2, mbit=1).store <= 1.15
+def test_a_congested_cluster_downloads_each_byte_once(run_scenarios):
+    """A file takes about three seconds, and so do the queues. A reader goes to the store if a node is late, which
+    depends on the packets that the queues drop. A single small cluster can therefore exceed the limit for the mean."""
+    outcomes = run_scenarios(6, "spark-deep", "cluster", nodes=4, files=48, directories=2, mbit=1)
+    downloads = [outcome.store for outcome in outcomes]
+    assert statistics.mean(downloads) <= 1.15 and max(downloads) <= 1.45, downloads
 
 
 @pytest.mark.in_gate
