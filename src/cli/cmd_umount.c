@@ -237,6 +237,23 @@ static bool umount_moved(const char *sock, pid_t pid)
     return now != 0 && now != pid;
 }
 
+/* If a handover has completed since the daemon was identified, makes the job wait for the successor,
+ * which has the remaining uploads. The daemon of a new mount at this place has taken nothing over. */
+static void umount_follow_successor(struct umount_job *j)
+{
+    zc_autoclose int pidfd = -1;
+    pid_t pid = zc_client_pid(j->sock, &pidfd);
+    if (pid <= 0 || pid == j->pid)
+        return;
+    json_auto_t *status = zc_client_status(j->sock, NULL);
+    if (zc_json_count(status, "taken_over") == 0)
+        return;
+    if (j->pidfd >= 0)
+        close(j->pidfd);
+    j->pid = pid;
+    j->pidfd = zc_steal_fd(&pidfd);
+}
+
 /* Fails if the daemon, which has exited, has left files that the store does not have. */
 static int umount_ended(const struct umount_job *j)
 {
@@ -430,6 +447,8 @@ static int umount_attempt(const char *path, const struct zc_cli *c, struct umoun
         return r > 0 || r == -EBUSY ? r : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
     if (c->lazy || (!j->drains && umount_remains(j)))
         return ZC_EXIT_OK;
+    if (asks && !silent && !j->drains && !j->server)
+        umount_follow_successor(j);
     umount_let_go(j, c, silent);
     return hides ? umount_hidden(j) : ZC_EXIT_OK;
 }

@@ -105,7 +105,9 @@ static int upgrade_request(const struct zc_mounted *m, const struct zc_cli *c, s
         return zc_error_set(err, -EOPNOTSUPP,
                             "this release cannot be replaced while it is mounted: unmount and "
                             "mount again");
-    bool cut = !v && err->code == -ECONNRESET && upgrade_took_over(m);
+    /* A request that could not be sent looks like a timeout if the successor already listens. */
+    bool unsent = !v && err->code == -ETIMEDOUT && zc_client_pid(m->socket, NULL) != m->pid;
+    bool cut = !v && (err->code == -ECONNRESET || unsent) && upgrade_took_over(m);
     return v || cut ? !zc_json_flag(v, "current") : err->code;
 }
 

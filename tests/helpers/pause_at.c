@@ -3,7 +3,8 @@
  * An LD_PRELOAD library that orders the daemon's calls and other events, such as an unmount.
  *
  * The daemon pauses before a call while the directory ZC_PAUSE_AT has a file with the call's name,
- * and appends a byte to that file. A rename goes by the name of its target.
+ * and appends a byte to that file. A rename goes by the name of its target, and an HTTP request by its
+ * method. Commands pause likewise.
  * A command deletes the file ZC_RESUME when it gets EBUSY.
  */
 #include <dlfcn.h>
@@ -14,6 +15,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -63,8 +66,18 @@ int renameat2(int oldfd, const char *old, int newfd, const char *new, unsigned f
     return (int)syscall(SYS_renameat2, oldfd, old, newfd, new, flags);
 }
 
+ssize_t send(int fd, const void *buf, size_t n, int flags)
+{
+    if (n > 4 && memcmp(buf, "GET ", 4) == 0)
+        pause_at("GET");
+    if (n > 5 && memcmp(buf, "POST ", 5) == 0)
+        pause_at("POST");
+    return sendto(fd, buf, n, flags, NULL, 0);
+}
+
 int umount2(const char *target, int flags)
 {
+    pause_at("umount2");
     const char *control = getenv("ZC_RESUME");
     int r = (int)syscall(SYS_umount2, target, flags);
     if (r < 0 && errno == EBUSY && control) {

@@ -30,6 +30,7 @@ struct client_priv {
     long status;
     int64_t heard_ns; /* when something last came, or the daemon answered another call */
     bool done;
+    bool repeated;
 };
 
 static void client_lines(struct zc_call *c, bool end)
@@ -212,17 +213,54 @@ static void client_drop(CURLM *multi, struct zc_call *c)
     c->priv = NULL;
 }
 
-static void client_collect(CURLM *multi)
+/* Returns true if the request changes nothing, so that it may be sent twice. */
+static bool client_is_query(const struct zc_call *c)
+{
+    static const char *const posted[] = {ZCACHE_CONTROL_STATUS, ZCACHE_CONTROL_CACHED,
+                                         ZCACHE_CONTROL_CLUSTER, ZCACHE_CONTROL_LOCATE};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(posted); i++) {
+        if (strcmp(c->path, posted[i]) == 0)
+            return true;
+    }
+    return !c->body;
+}
+
+/* Sends a query once more if its connection broke although a daemon listens on the socket. After a
+ * handover, the old daemon exits without finishing its requests. Returns true if it was sent. */
+static bool client_repeat(CURLM *multi, struct zc_call *c, CURLcode code)
+{
+    struct client_priv *p = c->priv;
+    bool broke = code == CURLE_COULDNT_CONNECT || code == CURLE_SEND_ERROR ||
+                 code == CURLE_RECV_ERROR || code == CURLE_GOT_NOTHING ||
+                 code == CURLE_PARTIAL_FILE;
+    bool delivered = p->status && (c->line || c->bytes);
+    if (!broke || delivered || p->repeated || !client_is_query(c) || zc_pod_is_socket(c->socket) ||
+        zc_client_pid(c->socket, NULL) == 0)
+        return false;
+    p->repeated = true;
+    p->status = 0;
+    zc_buf_reset(&p->in);
+    curl_multi_remove_handle(multi, p->easy);
+    return curl_multi_add_handle(multi, p->easy) == CURLM_OK;
+}
+
+/* Handles the finished transfers. Returns the number of requests that were sent again. */
+static int client_collect(CURLM *multi)
 {
     CURLMsg *m;
-    int queued;
+    int queued, repeated = 0;
     while ((m = curl_multi_info_read(multi, &queued))) {
         struct zc_call *c = NULL;
         if (m->msg != CURLMSG_DONE)
             continue;
         curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, (char **)&c);
-        client_finish(c, m->data.result);
+        CURLcode code = m->data.result; /* a repetition frees the message */
+        if (client_repeat(multi, c, code))
+            repeated++;
+        else
+            client_finish(c, code);
     }
+    return repeated;
 }
 
 /* A daemon that was stopped keeps its calls for ever. So one that has long said nothing is asked for its
@@ -259,7 +297,7 @@ void zc_client_run(struct zc_call *calls, size_t n, bool (*tick)(void *user), vo
     for (int running = 1; running && multi && !stop;) {
         if (curl_multi_perform(multi, &running) != CURLM_OK)
             break;
-        client_collect(multi);
+        running += client_collect(multi);
         client_watch(multi, calls, n);
         stop = tick && tick(user);
         if (running && !stop)

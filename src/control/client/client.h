@@ -30,7 +30,8 @@ struct zc_call {
 };
 
 /* Runs the requests concurrently until all have finished. The optional callback `tick` is called a
- * few times per second; if it returns true, all requests are aborted with -ECANCELED. */
+ * few times per second; if it returns true, all requests are aborted with -ECANCELED. A request that
+ * changes nothing is sent again if a handover has cut it off. */
 void zc_client_run(struct zc_call *calls, size_t n, bool (*tick)(void *user), void *user);
 
 /* Runs one request whose response is a JSON object. Returns a new reference, or NULL with a

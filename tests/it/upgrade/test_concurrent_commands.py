@@ -1,0 +1,87 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Commands that have reached a daemon when an upgrade replaces it."""
+
+import contextlib
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+from servers.filterproxy import FilterProxy
+from support.filtered_bucket import Bucket
+from support.paths import helper_library
+from support.upgrade import fill, upgrade
+from support.zcache import mounts_below, wait_for
+
+pytestmark = pytest.mark.needs("fuse")
+
+
+@contextlib.contextmanager
+def overtaken(m, call, *arguments):
+    """Yields a command's process, which has paused before `call` (tests/helpers/pause_at.c) for a whole upgrade."""
+    zc, control = m.zc, Path(m.zc.work, call)
+    preload = " ".join(filter(None, [zc.asan_library(), helper_library(zc.binary, "pause_at")]))
+    control.touch()
+    with subprocess.Popen([zc.binary, *arguments], env=zc.env | {"LD_PRELOAD": preload, "ZC_PAUSE_AT": str(zc.work)},
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as command:
+        try:
+            wait_for(lambda: control.stat().st_size, message=f"the command did not reach {call}")
+            upgrade(m)
+        finally:
+            control.unlink()
+        yield command
+
+
+def output_of(command):
+    output, errors = command.communicate()
+    assert command.returncode == 0, errors
+    return output
+
+
+@pytest.fixture
+def mount(zc, work):
+    m = zc.mount(fill(work, {"file": 100_000})[0])
+    m.read("file")
+    return m
+
+
+def test_the_successor_reports_the_status(mount):
+    with overtaken(mount, "GET", "status", "--json", mount.path) as command:
+        assert json.loads(output_of(command))["pid"] == mount.pid
+
+
+def test_the_successor_answers_a_query_about_paths(zc, mount):
+    arguments = "locate", "--json", mount.join("file")
+    with overtaken(mount, "POST", *arguments) as command:
+        assert output_of(command) == zc.ok(*arguments).stdout
+
+
+def test_a_change_is_not_sent_twice(zc, mount):
+    """The command cannot know whether the old daemon has carried it out."""
+    with overtaken(mount, "POST", "pin", mount.join("file")) as command:
+        assert command.wait() == 1
+    assert mount.status()["pins"] == []
+
+
+@pytest.mark.parametrize("call", ["GET", "POST"])
+def test_an_upgrade_is_overtaken(zc, mount, call):
+    with overtaken(mount, call, "upgrade", "--program", zc.binary, mount.path) as command:
+        assert "took over" in output_of(command)
+    mount.pid = mount.status()["pid"]
+
+
+@pytest.mark.needs("root")
+def test_an_unmount_waits_for_the_uploads_of_the_successor(zc, stores, new_bucket):
+    server = stores.get("versitygw")
+    with FilterProxy(server) as proxy:
+        bucket = Bucket(zc, server, new_bucket(server), proxy)
+        m = bucket.mount("--write-back")
+        bucket.reject("PutObject")
+        Path(m.join("saved")).write_bytes(b"data")
+        with overtaken(m, "umount2", "umount", m.path) as command:
+            wait_for(lambda: not mounts_below(m.path))
+            told = command.stderr.readline()  # the progress of the uploads
+            proxy.filter = lambda request: None
+            assert command.wait() == 0, told
+            assert bucket.get("saved") == b"data"
+        m.ended()
