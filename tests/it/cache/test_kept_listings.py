@@ -6,11 +6,13 @@ import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from servers.filterproxy import FilterProxy, Rejection
 
 
-def test_a_kept_listing_does_not_undo_the_mounts_own_changes(zc, stores, new_bucket):
-    """A change through /b during a failing listing of /a leaves /a without a listing in memory."""
+@pytest.mark.parametrize("outage_ends", [True, False])
+def test_a_kept_listing_does_not_undo_the_mounts_own_changes(zc, stores, new_bucket, outage_ends):
+    """A change through /b invalidates a listing of /a, which then fails."""
     server = stores.get("versitygw")
     url = "s3://" + new_bucket(server, {"deleted": b"old", "kept": b"old"})
     listing, torn = threading.Event(), threading.Event()
@@ -36,5 +38,22 @@ def test_a_kept_listing_does_not_undo_the_mounts_own_changes(zc, stores, new_buc
             assert listing.wait(60)
         torn.set()
         failing.exception()
-        proxy.filter = lambda request: None
+        if outage_ends:
+            proxy.filter = lambda request: None
         assert set(os.listdir(m.join("a"))) - {"first", "second"} == {"kept", "new"}
+
+
+def test_a_kept_listing_that_has_the_mounts_changes_is_served(zc, stores, new_bucket):
+    """A read of a file that another client has replaced leaves the directory without a listing in memory."""
+    server = stores.get("versitygw")
+    bucket = new_bucket(server, {"deleted": b"old", "kept": b"old"})
+    with FilterProxy(server) as proxy:
+        m = zc.mount(f"s3://{bucket}", "--writable", "--metadata-ttl", "1h", server=proxy, keep=True)
+        os.unlink(m.join("deleted"))
+        zc.ok("refresh", m.path)
+        assert os.listdir(m.path) == ["kept"]
+        server.client().put_object(Bucket=bucket, Key="kept", Body=b"other")
+        proxy.filter = lambda request: Rejection(400, "Broken") if request.operation != "GetObject" else None
+        with pytest.raises(OSError, match="Stale|Input/output"):
+            m.read("kept")
+        assert os.listdir(m.path) == ["kept"]
