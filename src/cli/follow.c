@@ -81,6 +81,14 @@ static int follow_summary(const struct zc_path_group *g)
                        ZC_COUNTED(failed, "file"), zc_json_text(g->answer, "error"));
 }
 
+/* Returns true if the process that started this command has exited, and has asked it not to stay. That
+ * process reads the standard error from a pipe. An orphan would delay the unmount of `zcache run`. */
+static bool follow_is_abandoned(void)
+{
+    struct pollfd errors = {.fd = STDERR_FILENO};
+    return getenv("ZCACHE_FOLLOW_ATTACHED") && poll(&errors, 1, 0) > 0 && errors.revents & POLLERR;
+}
+
 static int follow_run(struct zc_cli *c, struct zc_paths *p, int fd, const char *name)
 {
     zc_autobuf struct zc_buf text = {0}; /* holds an incomplete line */
@@ -100,8 +108,8 @@ static int follow_run(struct zc_cli *c, struct zc_paths *p, int fd, const char *
         if (r == 0 && !end)
             r = follow_call_all(c, p, false);
     }
-    while (r >= 0 && !*stop && (r = follow_call_all(c, p, true)) == 0)
-        ;
+    while (r == 0 && !*stop && !follow_is_abandoned())
+        r = follow_call_all(c, p, true);
     if (r < 0)
         return r;
     return *stop ? ZC_EXIT_SIGINT : 0;

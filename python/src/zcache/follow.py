@@ -43,7 +43,9 @@ class _Command:
     """The `zcache warm --follow` process of one epoch."""
 
     def __init__(self, words: Sequence[str]) -> None:
-        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+        # With this variable, the process also exits if the job is killed or skips its exit handlers.
+        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
+                                        env={**os.environ, "ZCACHE_FOLLOW_ATTACHED": "1"})
         self.is_needed = True
         self.lines: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self.writer = threading.Thread(target=self._write, name="zcache-follow", daemon=True)

@@ -20,6 +20,8 @@ from support.data import MIB
 from support.filtered_bucket import BUSY, DENIED
 from support.guides import Guide, run_commands
 from support.keeper import keeper  # noqa: F401
+from support.loopback import Nodes
+from support.paths import ROOT
 from support.releases import PREVIOUS, release_binary
 from support.users import AS_USER, USER, open_place  # noqa: F401
 from support.watched_bucket import watched_bucket  # noqa: F401
@@ -752,7 +754,7 @@ def test_jobs_share_their_caches_in_a_cluster(zc, start, work, drains):
     addresses = [f"127.0.0.{host}:{free_port()}" for host in (2, 3)]
     options = ["--cluster-key", key, "--join", addresses[0], "--log-level=info", *["--drain-time=60s"] * drains]
     jobs = [start("--bind", address, *options).ready() for address in addresses]
-    wait_for(lambda: all(job.status()["cluster"]["nodes"] == 2 for job in jobs))
+    Nodes.meet(*jobs)
     jobs[0].do("save()")
     assert jobs[1].do("read('last.pt')") == MIB
     assert jobs[0].finish() == 0
@@ -776,3 +778,16 @@ def test_the_example_of_the_guide_works(zc, bucket, work):
 def test_the_short_help_of_mount_shows_the_same_sources(zc):
     [arguments] = re.findall(r"^zcache run (.*) \\$", Guide("mounting").text, re.M)
     assert arguments in re.sub(r"\\\n +", "", zc.ok("mount", "-h").stdout)
+
+
+@pytest.mark.parametrize("ending, status", [("os._exit(0)", 0), ("os.kill(os.getpid(), 9)", -9)], ids=["exit", "kill"])
+def test_the_prefetch_of_a_job_ends_with_it(zc, start, ending, status):
+    """The job never opens its sample, for which `zcache warm --follow` would wait a minute."""
+    place = zc.place()
+    script = (f"import os, sys; sys.path.insert(0, '{ROOT}/python/src'); import zcache\n"
+              f"sampler = zcache.follow([0], ['{place[0]}/sample'], '{zc.binary}')\n"
+              f"list(sampler); print('ready', flush=True); sys.stdin.read(); {ending}")
+    job = start("--linger=30s", place=place, command=[sys.executable, "-IB", "-c", script]).ready()
+    wait_for(lambda: job.status()["cache"]["complete"] == 1)
+    assert job.finish() in (status, 128 - status)
+    assert "--linger sets" not in job.errors
