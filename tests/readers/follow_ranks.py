@@ -44,6 +44,7 @@ def main():
         epochs = getattr(frameworks, sys.argv[1])(len(DATA), loader_arguments(case))
         result[case] = [[sample for step in epoch for batch in step for sample in batch] for epoch in epochs]
     print(json.dumps(result))
+    dist.destroy_process_group()
 
 
 if __name__ == "__main__":

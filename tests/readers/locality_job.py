@@ -164,6 +164,7 @@ def main():
     if not attempt or dist.get_rank() == 0:  # torchrun's ranks share their output
         print(json.dumps(result), flush=True)
     dist.barrier()
+    dist.destroy_process_group()  # Gloo's threads can abort an interpreter that is exiting.
 
 
 if __name__ == "__main__":

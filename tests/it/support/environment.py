@@ -49,6 +49,6 @@ def reset():
 
 if __name__ == "__main__":
     reset()
-    for ignored_by_python in signal.SIGPIPE, signal.SIGXFSZ:
-        signal.signal(ignored_by_python, signal.SIG_DFL)
+    for ignored in signal.SIGPIPE, signal.SIGXFSZ, signal.SIGHUP:  # by Python, and by nohup
+        signal.signal(ignored, signal.SIG_DFL)
     os.execvp(sys.argv[1], sys.argv[1:])
