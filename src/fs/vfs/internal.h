@@ -187,7 +187,8 @@ struct vfs_dir {
     int64_t local_attrs_ns;
     int64_t own_mode_ns;       /* wall-clock time at which this mount last gave an entry any mode */
     uint32_t edits;            /* number of local namespace changes in this directory */
-    uint32_t kept_edits;       /* those that the listing in the cache index includes */
+    uint32_t uploads;          /* number of uploads that have ended in it */
+    uint32_t kept_changes;     /* how many of both the listing in the cache index includes */
     uint32_t last_mtime_query; /* index of the last subdirectory whose mtime was requested */
     uint32_t mtime_query_run;  /* length of the current run of consecutive such requests */
     struct vfs_order *partial_order; /* readdir order of the listing in progress, or NULL */

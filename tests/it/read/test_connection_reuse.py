@@ -48,10 +48,13 @@ def test_downloads_reach_the_connections_of_all_network_threads(zc, threads):
 
 def test_the_downloads_of_several_sources_use_several_threads(zc):
     """A disk thread starts with its first write."""
-    sources, together = "abcd", threading.Barrier(4)
+    sources, requested, together = "abcd", set(), threading.Event()
 
     def hold(request):
         if request.command == "GET" and request.key:
+            requested.add(request.key)
+            if len(requested) == len(sources):
+                together.set()
             together.wait()
 
     with OddStore({f"{source}/file": source.encode() * 9000 for source in sources}) as store, \

@@ -111,16 +111,6 @@ static bool listing_leave(struct listing *l, const char *last)
     return leave;
 }
 
-/* Returns true if a read has removed an entry whose name the store may still have. */
-static bool listing_lacks_stale_name(const struct vfs_dir *d)
-{
-    for (uint32_t i = 0; i < d->n; i++) {
-        if (d->entries[i].flags & VFS_STALE)
-            return true;
-    }
-    return false;
-}
-
 void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
 {
     struct zc_list ready = ZC_LIST_INIT(ready), readers = ZC_LIST_INIT(readers);
@@ -150,12 +140,6 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
                     d->src->cfg.be->url, d->path, why[0] ? why : strerror(-err));
         err = 0;
         old = true;
-        /* A remote change tore only the failed listing. The old one expires, as it would have if the
-         * change had come a moment later. */
-        if (d->torn && !listing_lacks_stale_name(d)) {
-            d->torn = false;
-            d->listed_s = 0;
-        }
     }
     vfs_list_finish(d);
     vfs_order_end(d, err, whole && d->state == VFS_LISTED, old, &readers);

@@ -51,20 +51,20 @@ void vfs_persist(struct zc_vfs *v, struct vfs_dir *d)
     struct persist t = {v->cache, vfs_listing_key(d)};
     zc_cache_drop_listing(v->cache, t.key);
     pthread_mutex_lock(&d->lock);
-    uint32_t edits = d->edits;
+    uint32_t changes = d->edits + d->uploads;
     pthread_mutex_unlock(&d->lock);
     if (vfs_pages_make(v, d, persist_page, &t) < 0)
         return;
     pthread_mutex_lock(&d->lock);
-    d->kept_edits = edits;
+    d->kept_changes = changes;
     pthread_mutex_unlock(&d->lock);
 }
 
 bool vfs_restore(struct zc_vfs *v, struct vfs_dir *d, bool any)
 {
     struct vfs_pages r = {.v = v, .d = d};
-    /* An older listing could hide this mount's files, and show those that it deleted. */
-    if (d->edits != d->kept_edits)
+    /* An older listing could hide this mount's files, or show those that it deleted or overwrote. */
+    if (d->edits + d->uploads != d->kept_changes)
         return false;
     /* The directory's lock is held over the index's read transaction: a page cache look-up, seldom
      * more. */

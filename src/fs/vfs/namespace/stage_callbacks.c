@@ -55,6 +55,7 @@ static void entry_unstage(struct zc_vfs *v, struct vfs_dir *d, const struct zc_s
      * one. */
     vfs_invalidate_if_raced(v, d, n->index, n->since_ns);
     vfs_changed(d, vfs_entry_text(d, e));
+    d->uploads++;
     if (d->listing)
         e->flags |= VFS_SEEN;
 }
