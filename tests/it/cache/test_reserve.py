@@ -13,12 +13,16 @@ from support.zcache import DEFAULT_FREE_SPACE_RATIO, Mount, wait_for
 
 pytestmark = pytest.mark.needs("fuse", "root")
 
-GIB = 1 << 30
+MIB, GIB = 1 << 20, 1 << 30
 
 
 def leave_free(disk, gib):
+    """Fills the disk in steps. On some kernels, an allocation on a nearly full disk reduces the reported free space by
+    twice its size."""
     with open(disk.path / "other", "ab") as other:
-        os.posix_fallocate(other.fileno(), other.tell(), shutil.disk_usage(disk.path).free - gib * GIB)
+        while (excess := shutil.disk_usage(disk.path).free - gib * GIB) > MIB:
+            os.posix_fallocate(other.fileno(), other.seek(0, os.SEEK_END), excess // 2)
+    assert excess > -16 * MIB
 
 
 def mount(zc, cache, *options, env=None):
