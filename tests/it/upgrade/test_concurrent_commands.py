@@ -17,7 +17,7 @@ pytestmark = pytest.mark.needs("fuse")
 
 
 @contextlib.contextmanager
-def overtaken(m, call, *arguments):
+def overtaken(m, call, *arguments, after_upgrade=lambda: None):
     """Yields a command's process, which has paused before `call` (tests/helpers/pause_at.c) for a whole upgrade."""
     zc, control = m.zc, Path(m.zc.work, call)
     preload = " ".join(filter(None, [zc.asan_library(), helper_library(zc.binary, "pause_at")]))
@@ -27,6 +27,7 @@ def overtaken(m, call, *arguments):
         try:
             wait_for(lambda: control.stat().st_size, message=f"the command did not reach {call}")
             upgrade(m)
+            after_upgrade()
         finally:
             control.unlink()
         yield command
@@ -77,8 +78,8 @@ def test_an_unmount_waits_for_the_uploads_of_the_successor(zc, stores, new_bucke
         bucket = Bucket(zc, server, new_bucket(server), proxy)
         m = bucket.mount("--write-back")
         bucket.reject("PutObject")
-        Path(m.join("saved")).write_bytes(b"data")
-        with overtaken(m, "umount2", "umount", m.path) as command:
+        saved = Path(m.join("saved"))
+        with overtaken(m, "umount2", "umount", m.path, after_upgrade=lambda: saved.write_bytes(b"data")) as command:
             wait_for(lambda: not mounts_below(m.path))
             told = command.stderr.readline()  # the progress of the uploads
             proxy.filter = lambda request: None
