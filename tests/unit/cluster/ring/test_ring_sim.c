@@ -258,7 +258,7 @@ static void test_no_history(void **state)
 int main(void)
 {
     const char *given = getenv("ZC_SIM_SEED");
-    seed = given ? strtoull(given, NULL, 0) : (uint64_t)zc_wall_ns();
+    seed = given ? strtoull(given, NULL, 0) : 1;
     printf("ZC_SIM_SEED=%llu\n", (unsigned long long)seed);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_shares),     cmocka_unit_test(test_a_join_moves_its_share),
