@@ -13,6 +13,7 @@ import gc
 import os
 import pathlib
 import shutil
+import random
 import subprocess
 import sys
 import tempfile
@@ -28,8 +29,12 @@ from support.data import SIZES, make_bytes, sha256_of
 from support.idle_clock import IDLE_CLOCK
 from support.loop_disk import LoopDisk
 from support.paths import ROOT, RUNS
+from support.seeds import seed_or
+from support.sources import Source
 from support.stores import STORES, TOKEN_LIFE, Stores
 from support.zcache import Zcache
+
+pytest_plugins = ["support.reporting", "support.time_limit"]
 
 NEED_HDFS = ["webhdfs", "httpfs", "router", "two"]
 # Which tests share one of HDFS's clusters, and so a worker: each worker would start its own, which takes 25 to 35 s
@@ -114,6 +119,7 @@ def pytest_ignore_collect(collection_path, config):
 
 @pytest.hookimpl(tryfirst=True)  # before fixtures are set up
 def pytest_runtest_setup(item):
+    random.seed(f"{seed_or(1)} {item.nodeid}")
     for mark in item.iter_markers("needs"):
         machine.require(*mark.args)
 
@@ -279,6 +285,20 @@ def own_server(request, work):
     """A server of this test's own, which it may kill."""
     with S3_SERVERS[request.param](os.path.join(work, "server")) as s:
         yield s
+
+
+@pytest.fixture
+def own_source(request, zc, work):
+    """own_source(kind) starts a Source for this test. It outlives the test's mounts, because an unmount may have to
+    write, for example the marker of a directory that became empty in the last second."""
+    with contextlib.ExitStack() as stops:
+        def start(kind):
+            source = Source(kind, os.path.join(work, "store"), lambda: request.getfixturevalue("hdfs_cluster"))
+            stops.callback(source.stop)
+            return source
+
+        yield start
+        zc.finish()
 
 
 @pytest.fixture

@@ -49,6 +49,7 @@ def reset():
 
 if __name__ == "__main__":
     reset()
-    for ignored in signal.SIGPIPE, signal.SIGXFSZ, signal.SIGHUP:  # by Python, and by nohup
+    # Python ignores the first two signals, nohup the third, and a shell's background job the others.
+    for ignored in signal.SIGPIPE, signal.SIGXFSZ, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT:
         signal.signal(ignored, signal.SIG_DFL)
     os.execvp(sys.argv[1], sys.argv[1:])

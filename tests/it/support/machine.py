@@ -12,12 +12,11 @@ import platform
 import re
 import stat
 import subprocess
-import sys
 import tempfile
-import time
 from pathlib import Path
 
 import pytest
+from support.guard import Guard
 from support.paths import ROOT, cover
 
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x00020000, 0x10000000, 0x40000000
@@ -30,6 +29,7 @@ REASONS = {
     "passthrough": "FUSE passthrough is not available. Run as root on Linux 6.9 or later, with CONFIG_FUSE_PASSTHROUGH",
 }
 missing = set()
+guard = None  # ends the processes that this one starts; the guard of the controller ends the workers
 
 
 def require(*features):
@@ -38,39 +38,6 @@ def require(*features):
         reason = REASONS[feature]
         if feature in missing:
             pytest.skip(reason)
-
-
-# python3 -c GUARD PID VARIABLE=VALUE waits in the background until the process has ended, and then kills all processes
-# that have the variable in their environment. It looks for two seconds, as these may just be starting others.
-GUARD = """
-import os, select, signal, sys, time
-run, mark = os.pidfd_open(int(sys.argv[1])), sys.argv[2].encode()
-if os.fork():
-    os._exit(0)
-select.select([run], [], [])
-for _ in range(20):
-    for pid in filter(str.isdecimal, os.listdir("/proc")):
-        try:
-            with open(f"/proc/{pid}/environ", "rb") as f:
-                marked = mark in f.read().split(bytes(1))
-            if marked:
-                os.kill(int(pid), signal.SIGKILL)
-        except OSError:
-            pass  # the process has ended
-    time.sleep(0.1)
-"""
-
-
-def end_with_the_run():
-    """Servers and daemons end with this process, even if it is killed. Each worker has a guard of its own for what it
-    starts, and the controller's guard ends the workers.
-
-    The guard starts before the namespaces are made, as it would keep them and their mounts. Its own environment is
-    empty, so that no guard ends another one, and it holds no output that a reader waits for."""
-    os.environ["TEST_RUN"] = f"{os.getpid()}-{time.time_ns()}"
-    subprocess.run([sys.executable, "-c", GUARD, str(os.getpid()), f"TEST_RUN={os.environ['TEST_RUN']}"], env={},
-                   start_new_session=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-                   stderr=subprocess.DEVNULL, check=True)
 
 
 def _unshare(flags):
@@ -148,16 +115,18 @@ def _kernel_has_passthrough():
 
 
 def isolate(runs_tests):
-    """Isolates this process and its future children as far as possible, and fills in `missing`.
+    """Isolates this process and its future children where it can, starts its guard, and fills in `missing`.
 
     A process that only starts workers must enter the user namespace for them, because they have several threads."""
-    end_with_the_run()
+    global guard
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     if os.geteuid() != 0:
         _enter_user_namespace()
+    network = runs_tests and _isolate_network()
+    guard = Guard(owns_network=network)
     if not runs_tests:
         return
-    network, mounts = _isolate_network(), _isolate_mounts()
+    mounts = _isolate_mounts()
     if mounts:
         _hide_daemons()
     fuse = mounts and _fuse_opens()

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Executables of released versions, each built once from this repository's history."""
+"""Executables of released versions, each built once from this repository's history.
+
+As a program, this module builds those that the gate needs."""
 
 import fcntl
 import glob
@@ -9,12 +11,14 @@ import subprocess
 import tempfile
 
 from servers import s3
+from support import time_limit
 from support.paths import ROOT
 
 RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e", "96df7a11", "2b46af5d", "f0487b21",
             "6103374a", "6f89fe6b", "b04b1ebd"]
 PREVIOUS = RELEASES[-1]
 WITHOUT_LOCATE = "6103374a"  # the last release that lacks `zcache locate`
+IN_GATE = ["96df7a11", "2b46af5d", PREVIOUS]
 
 
 def build(commit, binary):
@@ -29,10 +33,17 @@ def build(commit, binary):
 
 
 def release_binary(commit):
-    """Returns the path of a release's executable. The first call builds it, which takes minutes on a busy machine."""
+    """Returns the path of a release's executable. The first call builds it, which takes minutes on a busy machine,
+    and does not count against a test's time limit."""
     binary = os.path.join(s3.CACHE, "bin", "zcache-" + commit)
-    with open(binary + ".lock", "wb") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not os.path.exists(binary):
-            build(commit, binary)
+    if not os.path.exists(binary):
+        with time_limit.suspended(), open(binary + ".lock", "wb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not os.path.exists(binary):
+                build(commit, binary)
     return binary
+
+
+if __name__ == "__main__":
+    for release in IN_GATE:
+        print(release_binary(release))

@@ -15,12 +15,14 @@ import subprocess
 import threading
 import time
 import urllib.parse
+import weakref
 
 from servers import clouds
 from servers.s3 import free_port
 from support.idle_clock import Processes
 from support.idle_clock import IDLE_CLOCK
 from support.machine import missing, require
+from support.paths import helper_library
 
 HANG_S = 120
 CRASH_SIGNALS = (signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT, signal.SIGFPE, signal.SIGILL)
@@ -68,6 +70,12 @@ def settle(daemons):
 
     wait_for(lambda: not any(is_busy(daemon.status()) for daemon in daemons), HANG_S,
              message="the background work did not end")
+
+
+def settle_proxy(proxy, daemons):
+    """Like settle, and waits until the requests that a fault proxy delays have reached the store."""
+    settle(daemons)
+    wait_for(lambda: not proxy.stats()["active"], HANG_S, message="a request stays in the proxy")
 
 
 def alive(pid):
@@ -160,12 +168,12 @@ class Mount:
         ended = {}
 
         def read(path):
-            began, error = time.monotonic(), None
+            began, error = IDLE_CLOCK.now(), None
             try:
                 self.read(path)
             except OSError as e:
                 error = errno.errorcode[e.errno]
-            ended[path] = error, time.monotonic() - began
+            ended[path] = error, IDLE_CLOCK.now() - began
 
         threads = [threading.Thread(target=read, args=(p,)) for p in paths]
         store.freeze()
@@ -312,11 +320,14 @@ class ServerForMount:
 class Zcache:
     """Runs the binary; remembers what it mounted."""
 
+    instances = weakref.WeakSet()  # for the logs of a test that has hung
+
     def __init__(self, binary, work):
         if not os.access(binary, os.X_OK):
             raise Failed(f"{binary} is missing: run scripts/build")
         self.binary, self.work, self.mounts, self.n = binary, work, [], 0
         self.crashes = []
+        self.instances.add(self)
         self.caches = None  # the parent of the cache directories, if that is not `work`
         self.pid_namespace = False  # start each daemon as process 1 of a PID namespace, as a container does
         self.daemon_env = {}  # added to the environment of `mount` and `serve`
@@ -329,6 +340,8 @@ class Zcache:
         self.env["HOME"] = work  # no configuration of the person who runs the tests
         for name in ("ASAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS"):
             self.env[name] = ":".join(filter(None, [os.environ.get(name), f"log_path={reports}"]))
+        # The libraries of tests/helpers may precede AddressSanitizer's, because none of them replaces the allocator.
+        self.env["ASAN_OPTIONS"] += ":verify_asan_link_order=0"
 
     def run(self, *args, env=None, timeout=120, prefix=(), **kw):
         r = subprocess.run([*prefix, self.binary, *map(str, args)], env={**self.env, **(env or {})},
@@ -344,16 +357,19 @@ class Zcache:
         found = re.search(r"lib[at]san\.so\S* => (\S+)", out)
         return found.group(1) if found else None
 
-    def asan_library(self):
-        """Returns AddressSanitizer's run time, which must come first in LD_PRELOAD, or None. ThreadSanitizer's need
-        not be preloaded, and would crash shells."""
-        library = self.sanitizer_library()
-        return library if library and "libasan" in library else None
-
     def use_idle_clock(self):
-        """Puts later daemons on the idle clock, except with AddressSanitizer."""
-        if not self.asan_library():
-            self.env.update(IDLE_CLOCK.environment(self.binary))
+        """Puts later daemons on the idle clock."""
+        self.env.update(IDLE_CLOCK.environment(self.binary))
+
+    def preload(self, helper):
+        """Returns the LD_PRELOAD that adds a library of tests/helpers to those that the daemons have."""
+        return " ".join(filter(None, [self.env.get("LD_PRELOAD"), helper_library(self.binary, helper)]))
+
+    def _check_clock(self, m, env):
+        """A test's own LD_PRELOAD, or a command that clears the environment, would drop the idle clock silently."""
+        if "IDLE_CLOCK" in self.env | env:
+            with open(f"/proc/{m.pid}/maps", "rb") as f:
+                assert b"memfd:idle-clock" in f.read(), f"the daemon of {m.path} lacks the idle clock; use zc.preload"
 
     def ok(self, *args, **kw):
         r = self.run(*args, **kw)
@@ -424,6 +440,7 @@ class Zcache:
             self.ok("mount", *options, *words, point, env=env, prefix=prefix)
         m = Mount(self, source, point, cache, keep, process, self.pid_namespace)
         self.mounts.append(m)
+        self._check_clock(m, env)
         return m
 
     def serve(self, source, *options, env=None, server=None, point=None, cache=None, keep=False, size="2GiB"):
@@ -431,10 +448,11 @@ class Zcache:
         _, fresh = self.place()
         point, cache = point or f"@s{os.getpid()}-{self.n}", cache or fresh
         words = [source] if isinstance(source, str) else list(source)
+        env = self._env_for_daemon(cache, server, env)
         self.ok("serve", "--cache-dir", cache, "--cache-size", size, "--log-directory", self.logs,
-                "--hdfs-gateway", free_port(), *options, *["--keep-cache"] * keep, *words, point,
-                env=self._env_for_daemon(cache, server, env))
+                "--hdfs-gateway", free_port(), *options, *["--keep-cache"] * keep, *words, point, env=env)
         self.mounts.append(Server(self, source, point, cache, keep))
+        self._check_clock(self.mounts[-1], env)
         return self.mounts[-1]
 
     def log_tail(self):
