@@ -98,6 +98,7 @@ struct swap {
 /* Requests of all connections since the last reset. */
 static _Atomic uint64_t n_requests, n_gets, n_lists, n_heads, n_others, n_bytes, n_faults, n_conns;
 static _Atomic uint64_t n_uploaded, n_copied; /* bytes */
+static _Atomic uint64_t n_active;             /* requests in progress; a reset leaves it alone */
 static _Atomic int objects_dir = -1;
 static _Atomic uint64_t delay_ms, rate;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of the tables below */
@@ -575,12 +576,10 @@ static bool hold(int client)
     return false;
 }
 
-/* One request and its response. 0 to go on with the connection. */
+/* One request, whose head has been read, and its response. 0 to go on with the connection. */
 static int serve(struct conn *c)
 {
     char line[4096];
-    if (head_read(c->client, &c->req) < 0)
-        return -1;
     size_t n = strcspn(c->req.text, "\r");
     n = n < sizeof(line) ? n : sizeof(line) - 1;
     memcpy(line, c->req.text, n);
@@ -662,8 +661,10 @@ static void *conn_run(void *arg)
     struct conn *c = arg;
     if (pipe2(c->pipe, O_CLOEXEC) == 0) {
         fcntl(c->pipe[0], F_SETPIPE_SZ, 1 << 20);
-        while (serve(c) == 0)
-            ;
+        for (int r = 0; r == 0 && head_read(c->client, &c->req) == 0; n_active--) {
+            n_active++;
+            r = serve(c);
+        }
         close(c->pipe[0]);
         close(c->pipe[1]);
     }
@@ -798,12 +799,13 @@ int main(int argc, char **argv)
         if (strcmp(line, "stats") == 0)
             printf("{\"requests\":%llu,\"get\":%llu,\"list\":%llu,\"head\":%llu,\"other\":%llu,"
                    "\"bytes\":%llu,\"faults\":%llu,\"connections\":%llu,"
-                   "\"uploaded\":%llu,\"copied\":%llu}\n",
+                   "\"uploaded\":%llu,\"copied\":%llu,\"active\":%llu}\n",
                    (unsigned long long)n_requests, (unsigned long long)n_gets,
                    (unsigned long long)n_lists, (unsigned long long)n_heads,
                    (unsigned long long)n_others, (unsigned long long)n_bytes,
                    (unsigned long long)n_faults, (unsigned long long)n_conns,
-                   (unsigned long long)n_uploaded, (unsigned long long)n_copied);
+                   (unsigned long long)n_uploaded, (unsigned long long)n_copied,
+                   (unsigned long long)n_active);
         else
             puts(command(line) ? "ok" : "what?");
         fflush(stdout);

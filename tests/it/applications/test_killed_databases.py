@@ -15,7 +15,7 @@ import pytest
 from support.fragments import drop_fragments
 from support.paths import ROOT
 from support.race_checks import folder_of
-from support.sources import Source
+from support.seeds import seed_or
 from support.zcache import wait_for
 
 SAVES = ["h5py w", "memmap w+"]
@@ -28,10 +28,8 @@ SIGNALS = [signal.SIGKILL, signal.SIGTERM, signal.SIGXFSZ]
 
 
 @pytest.fixture
-def place(work):
-    source = Source("versitygw", os.path.join(work, "store"), None)
-    yield source.place()
-    source.stop()
+def place(own_source):
+    return own_source("versitygw").place()
 
 
 @pytest.fixture
@@ -55,7 +53,7 @@ def files_in(top):
     pytest.param([], 12, id="close-waits", marks=pytest.mark.full),
     pytest.param(["--write-back"], 12, id="write-back", marks=pytest.mark.full)])
 def test_a_restart_finds_what_a_local_disk_has(zc, work, place, run, options, rounds):
-    chance = random.Random(int(os.environ.get("ZCACHE_MODEL_SEED") or rounds + len(options)))
+    chance = random.Random(seed_or(rounds + len(options)))
     m, store = place.mount(zc, "--writable", *options), folder_of(place.source, place)
     for number in range(int(os.environ.get("KILLS") or rounds)):
         top, wanted = f"round{number}", {}

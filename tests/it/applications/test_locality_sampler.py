@@ -15,6 +15,7 @@ from support.loopback import Nodes
 from support.paths import ROOT, python_of
 from support.ranks import environment, run_ranks
 from support.releases import WITHOUT_LOCATE, release_binary
+from support.seeds import seeds_or
 
 SIZE = 1000
 FILES = {f"{i // 100}/{i:03}": f"{i:04}".encode() * (SIZE // 4) for i in range(384)}
@@ -77,8 +78,8 @@ def remote_share(zc, epochs, nodes):
 
 @pytest.mark.parametrize("interpreter", PYTHONS, ids=["debian", "current"])
 def test_seeded_properties(zc, interpreter):
-    seeds = os.environ.get("ZCACHE_MODEL_SEED")
-    assert python(zc, os.path.join(ROOT, "tests/readers/locality_properties.py"), seeds or "1", seeds or "300",
+    seeds = seeds_or(range(1, 301))
+    assert python(zc, os.path.join(ROOT, "tests/readers/locality_properties.py"), str(seeds[0]), str(seeds[-1]),
                   interpreter=interpreter) == "ended\n"
 
 

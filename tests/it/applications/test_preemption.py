@@ -12,6 +12,7 @@ import pytest
 from support.data import MIB
 from support.fragments import drop_fragments
 from support.paths import ROOT, python_of
+from support.seeds import seed_or
 from support.zcache import alive, status_by_socket, wait_for
 
 ROUNDS = int(os.environ.get("KILLS") or 100)
@@ -43,7 +44,7 @@ def ask(trainer, *command):
 def test_the_newest_confirmed_checkpoint_loads(zc, proxy, new_bucket, mode):
     faults, server = proxy
     source, (point, cache) = f"s3://{new_bucket(server, {'run/': b''})}", zc.place()
-    chance = random.Random(int(os.environ.get("ZCACHE_MODEL_SEED") or len(mode)))
+    chance = random.Random(seed_or(len(mode)))
     reader = zc.mount(source, "--metadata-ttl", "minimal", server=server, size="128MiB")
 
     def mount():

@@ -14,6 +14,7 @@ import threading
 import time
 
 import pytest
+from support.cache_index import wait_for_index
 from support.data import crc_of, files_below, sha256_of
 from support.readers import fuse_control
 from support.zcache import alive, mounts_below, wait_for
@@ -352,7 +353,7 @@ def test_damaged_files_after_a_kill(zc, stores, tree, how):
     source = "s3://" + stores.bucket(server, "tree", folder)
     m = zc.mount(source, *chunks, server=server, keep=True)
     m.warm("")
-    time.sleep(0.5)
+    wait_for_index(m)
     m.kill()
     rng = random.Random(11)
     hurt = 0

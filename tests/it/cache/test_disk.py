@@ -10,7 +10,9 @@ import time
 
 import pytest
 from servers import s3
+from support.cache_index import wait_for_index
 from support.data import sha256_of
+from support.idle_clock import let_timers_run
 from support.loop_disk import limit_size
 from support.readers import wait_for_releases
 from support.zcache import wait_for
@@ -188,7 +190,7 @@ def test_mount_on_a_full_disk(small_disk, zc, tree):
     options = {"cache": os.path.join(small_disk, "cache"), "size": "1GiB", "keep": True}
     m = zc.mount(f"file://{tree[0]}", "--free-space-ratio", "0", point=zc.place()[0], **options)
     m.warm("many", "chunk", "large/ten")
-    time.sleep(1)  # the index is written a moment later, and what it does not have is not taken over
+    wait_for_index(m)
     m.kill()
     fill_up(small_disk)
     m = zc.mount(f"file://{tree[0]}", "--free-space-ratio", "0", point=m.path, **options)
@@ -489,7 +491,7 @@ def test_warm_is_cancelled(zc, proxy, stores, tree):
     wait_for(lambda: m.status()["backend"]["in_flight"] == 0, 20, message="the job goes on")
     own = m.requests()["gets"]
     assert own < 300
-    time.sleep(0.6)
+    let_timers_run(0.6)
     assert m.requests()["gets"] == own, "the job goes on"
     slow.clear()
     all_right(m, tree, "many/")

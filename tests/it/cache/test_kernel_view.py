@@ -12,7 +12,6 @@ import shutil
 import signal
 import subprocess
 import threading
-import time
 import types
 from pathlib import Path
 
@@ -22,10 +21,12 @@ from servers.filterproxy import FilterProxy
 from support.cluster import Cluster, Net
 from support.content import deduplicated
 from support.data import MIB, make_bytes
+from support.idle_clock import let_timers_run
 from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.kubelet import Node, field
 from support.loop_disk import loop_disk  # noqa: F401
 from support.releases import release_binary
+from support.seeds import seed_or
 from support.upgrade import fill, gone, readers, upgrade
 from support.view import SOAK, await_view, daemon_opens, linked, volume
 from support.zcache import mounts_below, wait_for
@@ -215,7 +216,7 @@ def test_no_file_enters_the_view_while_a_copy_is_running(zc, stores, new_bucket,
         with subprocess.Popen(["bash", "-o", "pipefail", "-c", COPIERS[program], "-", data], cwd=tmp_path) as copier:
             assert reached.wait(120)
             assert m.read("005/c") == content["005/c"]
-            time.sleep(2)  # four rounds of the upkeep
+            let_timers_run(2)  # four rounds of the upkeep
             during = linked(m)
             proceed.set()
         assert (copier.returncode, during) == (0, 1)
@@ -695,7 +696,7 @@ def test_readers_see_the_same_bytes_and_listings_during_a_soak(zc, work, layout,
     top = Path(work, "soak")
     top.mkdir()
     env = {**zc.env, "PATH": f"{os.path.dirname(zc.binary)}:{zc.env['PATH']}"}
-    seed = os.environ.get("ZCACHE_MODEL_SEED", "1")
+    seed = str(seed_or(1))
     r = subprocess.run(["unshare", unshare, "bash", "-c", SOAK, "soak", layout, seed, str(steps)], cwd=top, env=env,
                        capture_output=True, text=True, check=False)
     assert (r.returncode, r.stdout) == (0, "passed\n"), r.stderr

@@ -12,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from servers.oddstore import OddStore
-from support.paths import helper_library
 from support.readers import pages_of
 from support.zcache import HANG_S, Zcache, wait_for
 
@@ -256,7 +255,7 @@ def test_an_upload_from_a_hung_disk_does_not_block_other_requests(zc, stores, ne
     server, hung = stores.get("versitygw", tls), tmp_path / "hung"
     bucket, checkpoint = new_bucket(server, {"other/name": b"data"}), (3 * DATA)[:size]
     m = zc.mount(f"s3://{bucket}", "--writable", "--network-threads", "1", server=server,
-                 prefix=["env", f"LD_PRELOAD={helper_library(zc.binary, 'hung_reads')}", f"ZC_HUNG_READS={hung}"])
+                 prefix=["env", f"LD_PRELOAD={zc.preload('hung_reads')}", f"ZC_HUNG_READS={hung}"])
     hung.touch()
     with ThreadPoolExecutor() as pool:
         try:

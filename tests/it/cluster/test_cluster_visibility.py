@@ -11,7 +11,6 @@ from servers.s3 import FaultProxy
 from support.data import MIB, make_bytes
 from support.idle_clock import IDLE_CLOCK
 from support.loopback import Nodes
-from support.sources import Source
 from support.zcache import wait_for
 
 pytestmark = pytest.mark.in_default
@@ -52,10 +51,8 @@ def by_listings(top):
 
 
 @pytest.fixture
-def source(request, work):
-    made = Source(request.param, os.path.join(work, "store"), None)
-    yield made
-    made.stop()
+def source(request, own_source):
+    return own_source(request.param)
 
 
 @pytest.mark.parametrize("source", ["versitygw", "file"], indirect=True)

@@ -15,11 +15,12 @@ from pathlib import Path
 import pytest
 from support.gateway import Gateway
 from support.loopback import Nodes
+from support.seeds import seeds_or
 from support.upgrade import upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import wait_for
 
-SEEDS = [int(os.environ["ZCACHE_MODEL_SEED"])] if os.environ.get("ZCACHE_MODEL_SEED") else [1, 2, 3, 4]
+SEEDS = seeds_or(range(1, 5))
 ROUNDS, STEPS = 16, 6
 LARGE, LARGE_FILES = "large", 1000
 TICK_S = 0.025  # exceeds the resolution of the local disk's times

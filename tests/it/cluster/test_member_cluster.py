@@ -7,7 +7,6 @@ last node knows: a join 0.32 s, a leave 0.38 s (the worst of ten trials each, fi
 3.4 s with zcache's timing, 3.3 to 4.6 s among 50. MARGIN is what is added to the
 upper ends for the random choice of peers. The members and the tests run on the idle clock."""
 
-import random
 import statistics
 import time
 
@@ -163,7 +162,7 @@ def test_key_ring_changes(work, helper):
 @pytest.mark.full
 def test_twenty_with_kills(work, helper):
     """Some are killed at random, again and again, and come back."""
-    with Cluster(work, helper, keys=KEYS[:1], seed=random.randrange(1 << 30)) as c:
+    with Cluster(work, helper, keys=KEYS[:1]) as c:
         first = c.add()
         for _ in range(19):
             up = c.up()

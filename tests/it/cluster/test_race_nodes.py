@@ -13,7 +13,6 @@ from servers.s3 import FaultProxy
 from support import race
 from support.loopback import Nodes
 from support.race_checks import SEEDS, Observer, compare, drop_kept, folder_of, stored
-from support.sources import Source
 
 NAMES = ["a", "b", "c", "d/a", "d/b"]
 ROUNDS = 12
@@ -126,10 +125,8 @@ class ClusterRace(race.Play):
 
 
 @pytest.fixture
-def source(work):
-    made = Source("versitygw", os.path.join(work, "store"), None)
-    yield made
-    made.stop()
+def source(own_source):
+    return own_source("versitygw")
 
 
 @pytest.fixture

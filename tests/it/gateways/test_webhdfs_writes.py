@@ -7,12 +7,11 @@ import json
 import os
 import socket
 import threading
-import time
 
 import fsspec
 import pytest
 from servers.oddstore import OddStore
-from support.idle_clock import no_timer_of
+from support.idle_clock import let_timers_run, no_timer_of
 from support.webhdfs import HdfsGateway, shell  # noqa: F401
 from support.zcache import wait_for
 
@@ -170,7 +169,8 @@ def test_a_client_that_breaks_off_leaves_the_files_of_others(writable):
         s.sendall(b"PUT /webhdfs/v1/new?op=CREATE&data=true HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nhalf")
         wait_for(lambda: os.path.exists(g.mount.join("new")))
         assert create(g, "/new", b"whole", overwrite="true") == 201
-    time.sleep(1)  # gives the gateway time to remove the first client's file
+    wait_for(lambda: not g.mount.status()["stage"]["writing"], message="the first client's file stays open")
+    let_timers_run(0.2)  # The gateway would remove the file after closing it.
     assert g.mount.read("new") == b"whole"
 
 
@@ -192,7 +192,7 @@ def test_an_upload_that_waits_for_space_holds_nobody_up(zc, proxy, new_bucket):
         upload = pool.submit(create, g, "/large", data)
         seen = [0]
         while len(seen) < 4 or seen[-1] != seen[-4] or not seen[-1]:
-            time.sleep(0.5)
+            let_timers_run(0.2)
             seen.append(g.mount.status()["gate"]["received_bytes"])
         try:
             assert not upload.done() and {ask(c) for c in clients} == {1}

@@ -13,7 +13,6 @@ import pytest
 from botocore.exceptions import ClientError
 from servers import s3
 from support.gateway import Gateway
-from support.sources import Source
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -89,10 +88,8 @@ def below(top, files):
 
 
 @pytest.fixture(params=["versitygw", "file", "minio", "seaweedfs", pytest.param("webhdfs", marks=pytest.mark.full)])
-def source(request, work):
-    made = Source(request.param, os.path.join(work, "store"), lambda: request.getfixturevalue("hdfs_cluster"))
-    yield made
-    made.stop()
+def source(request, own_source):
+    return own_source(request.param)
 
 
 @pytest.mark.sanitized

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from servers.writestore import WriteStore
+from support.idle_clock import let_timers_run
 from support.loopback import Nodes
 from support.upgrade import fill, upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
@@ -218,7 +219,7 @@ def test_an_earlier_deletion_moves_the_time_only_after_a_reader_has_closed_the_d
         with os.scandir(m.join("d")) as entries:
             opened.set()
             assert "0" not in [next(entries).name for _ in range(4099)]
-            time.sleep(1)
+            let_timers_run(1)
             assert mtime(m.join("d")) == before
         wait_for(lambda: mtime(m.join("d")) > before)
 

@@ -3,11 +3,11 @@
 request is often the first symptom of a bug in the caching of names or versions."""
 
 import os
-import time
 
 from servers import s3
 from support.conditions import prove_conditions
 from support.data import make_bytes
+from support.idle_clock import let_timers_run
 
 MIB = 1 << 20
 FILES = {f"data/{i}": make_bytes(1000, i) for i in range(5)}
@@ -52,14 +52,12 @@ ACTIONS = [
 
 
 def stats_when_idle(p):
-    """Waits until the proxy has seen no request for 1.5 seconds, and returns its counters."""
-    last, since = p.stats(), time.monotonic()
-    while time.monotonic() - since < 1.5:
-        time.sleep(0.1)
-        now = p.stats()
-        if now["requests"] != last["requests"]:
-            last, since = now, time.monotonic()
-    return last
+    """Waits until the proxy has seen no request in 1.5 seconds of idle time, and returns its counters."""
+    last = None
+    while (now := p.stats()) != last or now["active"]:
+        last = now
+        let_timers_run(1.5)
+    return now
 
 
 def test_common_operations_send_the_expected_number_of_requests(zc, stores, new_bucket):

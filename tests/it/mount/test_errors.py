@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from servers import s3
-from support.paths import faketime_library
+from support.paths import ROOT, faketime_library
 from support.zcache import mounts_below
 
 pytestmark = pytest.mark.sanitized
@@ -169,7 +169,9 @@ def test_warm_and_free_of_a_name_that_is_not_there(zc, tree):
 
 def test_help_and_version(zc):
     assert "mount" in zc.ok("--help").stdout
-    assert re.fullmatch(r"zcache [0-9.]+ \([0-9a-f]+(-dirty)?\)\n", zc.ok("--version").stdout), "of which commit?"
+    # A checkout's commit is unknown on a machine without git.
+    commit = r" \([0-9a-f]+(-dirty)?\)" if subprocess.check_output([ROOT + "/scripts/commit"]) else ""
+    assert re.fullmatch(rf"zcache [0-9.]+{commit}\n", zc.ok("--version").stdout), "of which commit?"
     for command in ("mount", "umount", "warm", "free", "status"):
         assert f"zcache {command}" in zc.ok(command, "--help").stdout
 

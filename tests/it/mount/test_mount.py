@@ -219,10 +219,9 @@ def refuse(zc):
     """refuse(errno, times): what to mount with, for the kernel to seem to refuse backing files."""
     library = helper_library(zc.binary, "refuse_backing")
     assert os.path.exists(library)
-    preload = " ".join(filter(None, [zc.asan_library(), library]))
 
     def prefix(number, times):
-        return ["env", f"LD_PRELOAD={preload}", f"ZC_REFUSE_ERRNO={number}", f"ZC_REFUSE_TIMES={times}"]
+        return ["env", f"LD_PRELOAD={library}", f"ZC_REFUSE_ERRNO={number}", f"ZC_REFUSE_TIMES={times}"]
     return prefix
 
 

@@ -71,7 +71,7 @@ def test_a_storm_of_503(through, tree):
     assert m.status()["backend"]["retries"] > 0
 
 
-def test_a_long_storm_of_503(through, tree):
+def test_a_long_storm_of_503(idle_clock, through, tree):
     """As long as the time that a read may take is not over, SlowDown is waited out; and not by knocking
     all the time."""
     folder, _ = tree
@@ -81,10 +81,11 @@ def test_a_long_storm_of_503(through, tree):
         os.stat(m.join(path))
     p.reset()
     p.fault("slowdown")
-    threading.Timer(17, p.clear).start()
     with concurrent.futures.ThreadPoolExecutor(len(paths)) as pool:
-        sums = list(pool.map(lambda path: sha256_of(m.join(path)), paths))
-    assert sums == [sha256_of(os.path.join(folder, path)) for path in paths]
+        sums = pool.map(lambda path: sha256_of(m.join(path)), paths)
+        idle_clock.wait(17)
+        p.clear()
+    assert list(sums) == [sha256_of(os.path.join(folder, path)) for path in paths]
     assert p.stats()["faults"] < 40 * len(paths)
     assert m.status()["backend"]["errors"] == 0
 
@@ -224,7 +225,7 @@ def test_server_gone(zc, own_server):
 
 
 @pytest.mark.sanitized
-def test_server_frozen(zc, own_server):
+def test_server_frozen(zc, own_server, idle_clock):
     """More readers than there are connections, of a server that says nothing any more: all of them have
     their error when the time that was set is over, and not one batch after the other."""
     objects = {f"small{i:03d}": make_bytes(100_000, i) for i in range(90)}
@@ -251,7 +252,7 @@ def test_unmount_while_the_server_is_silent(through):
     p.fault("silent")
     t = threading.Thread(target=lambda: fails_quietly(lambda: m.read("large/ten")))
     t.start()
-    time.sleep(0.5)
+    wait_for(lambda: p.stats()["faults"])
     with no_timer_of(20):
         assert m.umount("--force").returncode == 0
     t.join(20)

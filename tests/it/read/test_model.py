@@ -8,6 +8,7 @@ import random
 
 import pytest
 from support.model import play
+from support.seeds import seeds_or
 from support.sources import Source
 from support.write_model import Twins, files_of
 from support.zcache import wait_for
@@ -76,12 +77,11 @@ def place(request, base):
 @pytest.mark.parametrize("seeds", [SEEDS, pytest.param(range(500), marks=LONG)], ids=["some", "many"])
 def test_changes(zc, place, work, seeds):
     """Each seed has a folder of its own. In the end the store has what the local disk has."""
-    one = os.environ.get("ZCACHE_MODEL_SEED")
-    seeds = [int(one)] if one else seeds
+    seeds = seeds_or(seeds)
     for options in OPTIONS:
         mount = place.mount(zc, "--writable", *options)
         for seed in seeds:
-            if one or seed % len(OPTIONS) == OPTIONS.index(options):
+            if seed % len(OPTIONS) == OPTIONS.index(options):
                 print(f"ZCACHE_MODEL_SEED={seed} {' '.join(options)}")
                 name = f"{seed}{''.join(options)}"
                 local = os.path.join(work, "local", name)

@@ -13,7 +13,6 @@ import pytest
 from support.data import make_bytes
 from support.keeper import end, keeper, kill  # noqa: F401
 from support.loop_disk import loop_disk  # noqa: F401
-from support.paths import helper_library
 from support.readers import pages_of, wait_for_releases
 from support.releases import release_binary
 from support.upgrade import upgrade
@@ -213,7 +212,6 @@ def test_open_files_survive_a_crash(mount, keeper):  # noqa: F811
 
 
 @pytest.mark.nightly
-@pytest.mark.timeout(1800)
 def test_a_handover_from_and_to_a_release_without_the_option(zc, mount, keeper):  # noqa: F811
     """Under a keeper, each daemon has its own options. An open file keeps the mode of its open."""
     old = copy.copy(zc)
@@ -280,7 +278,7 @@ def _ramfs(tmp_path):
 
 @pytest.mark.parametrize("options", [[], [OPTION]], ids=["default", "option"])
 def test_a_cache_on_a_file_system_without_o_direct(ramfs, zc, source, options):
-    preload = " ".join(filter(None, [zc.asan_library(), helper_library(zc.binary, "sized_ramfs")]))
+    preload = zc.preload("sized_ramfs")
     m = zc.mount(source, "--allow-tmpfs", *options, point=zc.place()[0], cache=ramfs, env={"LD_PRELOAD": preload})
     m.warm()
     with opened(m.join("large"), os.O_RDONLY), opened(m.join("large")) as fd:

@@ -7,10 +7,10 @@ import mmap
 import os
 import subprocess
 import threading
-import time
 
 import pytest
 from support.data import sha256_of
+from support.idle_clock import let_timers_run
 from support.readers import pages_of, same_tree, wait_for_releases
 from support.zcache import wait_for
 
@@ -335,7 +335,7 @@ def test_the_rest_of_a_folder(zc, server, new_bucket, options):
     for path in [*some, "b/07"]:
         assert m.read(path) == data[path]
     if options:
-        time.sleep(1)
+        let_timers_run(1)
         assert m.requests()["gets"] == 5 and m.status()["vfs"]["prefetched"] == 0
         return
     wait_for(lambda: m.status()["vfs"]["prefetched"] == 26, message="the rest does not come")

@@ -63,3 +63,19 @@ def test_a_wait_expires_on_an_idle_machine():
     with pytest.raises(AssertionError, match="did not happen"):
         wait_for(lambda: looks.append(None), 0.2)
     assert len(looks) < 200
+
+
+@pytest.mark.sanitized
+@pytest.mark.extended
+@pytest.mark.in_gate
+def test_a_daemon_under_a_sanitizer_is_on_the_idle_clock(zc, tmp_path):
+    clock = IdleClock()
+    m = zc.mount(f"file://{tmp_path}", env=clock.environment(zc.binary))
+    before = m.status()["uptime_s"]
+    clock.skip(86400)
+    assert m.status()["uptime_s"] >= before + 86400
+
+
+def test_a_daemon_that_loses_the_idle_clock_fails_its_test(zc, tmp_path, idle_clock):
+    with pytest.raises(AssertionError, match="lacks the idle clock"):
+        zc.mount(f"file://{tmp_path}", prefix=["env", "LD_PRELOAD="])

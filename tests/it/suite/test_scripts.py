@@ -2,6 +2,7 @@
 """Every script explains itself, and starts no work for arguments that it does not know."""
 
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -33,3 +34,10 @@ def test_a_script_answers_help_and_refuses_an_unknown_option(script):
 def test_a_script_refuses_an_unknown_word(command):
     refused = run(*command.split())
     assert refused.returncode == 1 and command.split()[-1] in refused.stderr and not refused.stdout, refused
+
+
+@pytest.mark.in_gate
+def test_a_build_in_a_checkout_names_its_commit(zc):
+    """The default tier cannot demand this, because it does not install git."""
+    assert re.fullmatch(r"zcache [0-9.]+ \([0-9a-f]+(-dirty)?\)\n", zc.ok("--version").stdout)
+    assert re.fullmatch(r"[0-9a-f]+(-dirty)?\n", run("scripts/commit").stdout)

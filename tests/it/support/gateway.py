@@ -11,7 +11,6 @@ from botocore.auth import S3SigV4Auth
 from botocore.config import Config
 from botocore.credentials import Credentials
 from servers import s3
-from support.sources import Source
 
 KEY, SECRET = "gatekey", "gatesecret"
 READER, READER_SECRET = "reader", "readersecret"
@@ -51,14 +50,12 @@ class Gateway:
 
 
 @pytest.fixture(params=["versitygw", "file", pytest.param("webhdfs", marks=pytest.mark.full)])
-def gateway(request, zc, work):
+def gateway(request, zc, own_source):
     """Returns (gateway, its source)."""
-    source = Source(request.param, os.path.join(work, "store"), lambda: request.getfixturevalue("hdfs_cluster"))
-    place = source.place()
+    place = own_source(request.param).place()
     place.put("old", b"old")
     place.put("dir/f", b"in a folder")
-    yield Gateway(zc, place.words(), "--writable", env=place.env()), place
-    source.stop()
+    return Gateway(zc, place.words(), "--writable", env=place.env()), place
 
 
 class Framed(S3SigV4Auth):

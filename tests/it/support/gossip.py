@@ -26,6 +26,7 @@ import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.idle_clock import IDLE_CLOCK
 from support.paths import ROOT
+from support.seeds import seed_or
 
 PORT = 7946
 
@@ -162,7 +163,7 @@ class Cluster:
         # Addresses of other runs' clusters on the same machine are others, as good as always.
         dice = random.SystemRandom()
         self.net = f"127.{dice.randrange(64, 250)}.{dice.randrange(1, 250)}."
-        self.seed = seed if seed is not None else dice.randrange(1 << 30)
+        self.seed = seed if seed is not None else seed_or(1)
         self.random = random.Random(self.seed)
         self.nodes = []
 

@@ -89,7 +89,7 @@ class IdleClock:
         self.busy_step_ns, self.speed = BUSY_STEP_NS, 1
 
     def environment(self, binary):
-        """Returns the variables that put a zcache without AddressSanitizer on this clock."""
+        """Returns the variables that put a zcache on this clock."""
         return {"LD_PRELOAD": helper_library(binary, "idle_clock"), "IDLE_CLOCK": f"/proc/{os.getpid()}/fd/{self.fd}",
                 "IDLE_CLOCK_SPEED": str(self.speed)}
 
@@ -148,6 +148,12 @@ class IdleClock:
 
 
 IDLE_CLOCK = IdleClock()
+
+
+def let_timers_run(seconds):
+    """Gives something that must not happen its chance: waits until all processes have been idle for this time."""
+    with IDLE_CLOCK:
+        IDLE_CLOCK.wait(seconds)
 
 
 @contextlib.contextmanager

@@ -7,7 +7,8 @@ import errno
 import mmap
 import os
 import random
-import time
+
+from support.seeds import seed_or
 
 
 def read_mapping(mapping, start, length):
@@ -124,7 +125,7 @@ class Pair:
 
 
 def play(mount, folder, sizes, steps, between=None):
-    seed = int(os.environ.get("ZCACHE_MODEL_SEED") or time.time_ns() % 1_000_000)
+    seed = seed_or(1)
     print(f"ZCACHE_MODEL_SEED={seed}")
     rng = random.Random(seed)
     pair = Pair(mount, folder, sorted(sizes), rng)

@@ -13,7 +13,7 @@ import threading
 import zlib
 
 from support.data import make_bytes
-from support.paths import ROOT, helper_library
+from support.paths import ROOT
 from support.zcache import alive, wait_for
 
 FILES = {f"d{i % 4}/f{i:03d}": 1000 + i * 3001 for i in range(120)}
@@ -79,8 +79,7 @@ def program(work, text, name="program"):
 def at_word(zc, work, word, command):
     """Returns a wrapper for the zcache binary that runs the shell command just before it sends the handover message
     `word` to the previous daemon."""
-    library = helper_library(zc.binary, "at_word")
-    preload = " ".join(filter(None, [zc.asan_library(), library]))
+    preload = zc.preload("at_word")
     script = program(work, f"#!/bin/sh\nunset LD_PRELOAD\n{command}\n", "command")
     return program(work, f"#!/bin/sh\nexport LD_PRELOAD='{preload}' AT_WORD={word} AT_WORD_RUN='{script}'\n"
                          f"exec {zc.binary} \"$@\"\n")

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from servers.filterproxy import FilterProxy
 from support.filtered_bucket import Bucket
-from support.paths import helper_library
 from support.upgrade import fill, upgrade
 from support.zcache import mounts_below, wait_for
 
@@ -20,7 +19,7 @@ pytestmark = pytest.mark.needs("fuse")
 def overtaken(m, call, *arguments, after_upgrade=lambda: None):
     """Yields a command's process, which has paused before `call` (tests/helpers/pause_at.c) for a whole upgrade."""
     zc, control = m.zc, Path(m.zc.work, call)
-    preload = " ".join(filter(None, [zc.asan_library(), helper_library(zc.binary, "pause_at")]))
+    preload = zc.preload("pause_at")
     control.touch()
     with subprocess.Popen([zc.binary, *arguments], env=zc.env | {"LD_PRELOAD": preload, "ZC_PAUSE_AT": str(zc.work)},
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as command:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from support.handover import Program
+from support.idle_clock import let_timers_run
 from support.keeper import drop_quarantined, end, keeper, kill, later, remount  # noqa: F401
 from support.releases import release_binary
 from support.upgrade import Hdfs, fill, gone, upgrade
@@ -336,7 +337,7 @@ def test_the_mount_survives_sigterm_before_the_keepers_first_reply(zc, work, kee
         os.kill(m.pid, signal.SIGCONT)
         wait_for(lambda: m.status()["keeper"])
         os.kill(m.pid, signal.SIGTERM)
-        time.sleep(0.5)  # long enough for a daemon that does not wait to send its state
+        let_timers_run(0.5)  # long enough for a daemon that does not wait to send its state
         process.send_signal(signal.SIGCONT)
         gone(m.pid)
         m.over = True

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from support.fragments import drop_fragments
 from support.gateway import Gateway
-from support.idle_clock import no_timer_of
+from support.idle_clock import let_timers_run, no_timer_of
 from support.keeper import end, keeper, kill, later  # noqa: F401
 from support.upgrade import FILES, fill, job, readers, upgrade
 from support.zcache import alive, mounts_below, wait_for
@@ -57,7 +57,7 @@ def test_a_file_that_is_being_written(zc, work, keeper):
         end(m)
         writer.stdin.write("two\n")
         written = later(writer.stdout.readline)
-        time.sleep(0.3)
+        let_timers_run(0.3)
         assert written.thread.is_alive(), "nobody could have taken it"
         m = zc.mount(source, "--writable", "--write-back", point=m.path, cache=m.cache)
         assert written() == "\n"
@@ -201,8 +201,9 @@ def test_a_gateway_opens_again(zc, work, keeper):
     assert g.client().get_object(Bucket="data", Key="a")["Body"].read() == content["a"]
 
 
-# A program that makes random calls in the mount until its standard input closes. Its working directory is in the mount,
-# and it keeps one file open and mapped. It prints each failed call and finally the number of calls.
+# A program that makes random calls in the mount until its standard input closes, and then 51 more. Its working
+# directory is in the mount, and it keeps one file open and mapped. It prints each failed call and finally the number
+# of calls.
 CALLS = """
 import mmap, os, random, select, sys, time, zlib
 sums = {name: int(sum) for name, sum in (line.split() for line in open(sys.argv[1]))}
@@ -221,9 +222,11 @@ calls = {
     "path": lambda name: os.path.exists(folder + "/" + name),
     "list": lambda name: len(os.listdir(".")) == len(names),
 }
-n = 0
+n, left = 0, 51
+random.seed(sys.argv[2])
 print("ready", flush=True)
-while n <= 50 or not select.select([sys.stdin], [], [], 0)[0]:
+while left:
+    left -= len(select.select([sys.stdin], [], [], 0)[0])
     call = random.choice(list(calls))
     try:
         assert calls[call](random.choice(names)), "wrong bytes"
@@ -247,8 +250,8 @@ def test_daemons_are_killed(zc, work, keeper, passthrough):
     sums = os.path.join(work, "sums")
     with open(sums, "w", encoding="ascii") as f:
         f.writelines(f"{name[2:]} {zlib.crc32(data)}\n" for name, data in content.items())
-    programs = [subprocess.Popen([sys.executable, "-c", CALLS, sums], cwd=m.path, stdin=subprocess.PIPE,
-                                 stdout=subprocess.PIPE, text=True) for _ in range(3)]
+    programs = [subprocess.Popen([sys.executable, "-c", CALLS, sums, str(i)], cwd=m.path, stdin=subprocess.PIPE,
+                                 stdout=subprocess.PIPE, text=True) for i in range(3)]
     for p in programs:  # Python lists its working directory when it starts, and a kill may break a listing.
         assert p.stdout.readline() == "ready\n"
     for i in range(4):
@@ -257,7 +260,6 @@ def test_daemons_are_killed(zc, work, keeper, passthrough):
         time.sleep(0.2)
         m = zc.mount(source, *options, point=m.path, cache=m.cache)
         assert m.status()["taken_over"] == i + 1
-    time.sleep(1)
     for p in programs:
         p.stdin.close()
         *failed, last = p.stdout.read().splitlines()
@@ -438,7 +440,7 @@ def test_a_signal_while_written_files_are_sent(zc, proxy, new_bucket, keeper):
         f.write(b"a result")
     subprocess.run(["umount", "-i", m.path], check=True)
     os.kill(m.pid, signal.SIGTERM)
-    time.sleep(2)
+    let_timers_run(2)
     assert alive(m.pid), "it ended before the store had the file"
     p.clear()
     wait_for(lambda: not alive(m.pid), 60)

@@ -24,8 +24,6 @@ from support.releases import PREVIOUS, RELEASES, release_binary
 from support.upgrade import gone
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.timeout(1800)
-
 WRITING = RELEASES[1:]
 TAGGED = RELEASES[4:]  # the releases whose handover state has the tagged format
 SINCE_0_6 = RELEASES[RELEASES.index("6103374a"):]  # these have leases, superseded fragments and attribute records

@@ -6,10 +6,10 @@ import concurrent.futures
 import contextlib
 import os
 import signal
-import time
 from pathlib import Path
 
 import pytest
+from support.idle_clock import let_timers_run
 from support.keeper import keeper, kill  # noqa: F401
 from support.outage import CALLS, LOGS, NEW, OLD, outage  # noqa: F401
 from support.upgrade import at_word, gone, upgrade
@@ -69,7 +69,7 @@ def test_callers_killed_around_a_handover_exit_and_keep_their_saves(keeper, outa
     outage.proxy.fault("held", match=f"PUT /{outage.bucket}/first/")
     outage.call(first)
     with handover(outage) as is_between_daemons:
-        time.sleep(1)
+        let_timers_run(1)
         outage.call(*jobs.values())
         kill_jobs("before")
         outage.proxy.clear()

@@ -22,6 +22,7 @@ from support.differential.trees import matches
 from support.layouts import LAYOUTS
 from support.paths import ROOT
 from support.releases import release_binary
+from support.seeds import seed_or
 from support.zcache import Zcache
 
 pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -60,7 +61,7 @@ def selection():
     """Returns the known regressions, and for each program one restart and one neighbour."""
     if "DIFFERENTIAL_CASES" in os.environ:
         return chosen(CASES + NEIGHBOUR_CASES)
-    rng = random.Random(int(os.environ.get("ZCACHE_MODEL_SEED", 1)))
+    rng = random.Random(seed_or(1))
     cases = set(chosen(CASES + NEIGHBOUR_CASES, " ".join(REGRESSIONS.values())))
     for matrix in CASES, NEIGHBOUR_CASES:
         cases.update(rng.choice([case for case in matrix if case.program == name]) for name in PROGRAMS)

@@ -15,6 +15,7 @@ from support.differential.enumeration import FaultLab
 from support.differential.small_programs import SMALL_PROGRAMS
 from support.differential.trees import matches
 from support.releases import release_binary
+from support.seeds import seed_or
 from support.zcache import Zcache
 
 pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -34,7 +35,7 @@ REGRESSIONS = {
     ("careless_pointer", "refusal"): EARLY_MARKER,
     ("careless_probe", "refusal"): "is left to the next job",
 }
-SAMPLED_PROGRAMS, SAMPLED_CASES = 6, 24
+SAMPLED_PROGRAMS, SAMPLED_CASES, SAMPLED_MARKER_CASES = 6, 24, 8
 
 
 @pytest.fixture(name="lab")
@@ -50,9 +51,12 @@ def check(runs):
 
 
 def test_a_sample_of_faults_loses_nothing_silently(lab):
-    rng = random.Random(int(os.environ.get("ZCACHE_MODEL_SEED", 1)))
+    rng = random.Random(seed_or(1))
     programs = rng.sample([name for name in SMALL_PROGRAMS if "large" not in name], SAMPLED_PROGRAMS)
-    check(lab.run(rng.sample(lab.cases("default", programs), SAMPLED_CASES)))
+    cases = rng.sample(lab.cases("default", programs), SAMPLED_CASES)
+    # Only a program with a marker exercises the second rule.
+    marking = rng.choice([name for name, program in SMALL_PROGRAMS.items() if program.marker])
+    check(lab.run(cases + rng.sample(lab.cases("default", [marking]), SAMPLED_MARKER_CASES)))
 
 
 @pytest.mark.full

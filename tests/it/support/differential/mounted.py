@@ -110,8 +110,7 @@ class Batch:
 
     def _mount(self, port):
         env, names = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"}, list(self.proxy.buckets)
-        if not self.zc.asan_library():
-            env |= self.clock.environment(self.reference.helpers.parents[1] / "zcache")
+        env |= self.clock.environment(self.reference.helpers.parents[1] / "zcache")
         for number, group in enumerate([[name] for name in names] if self.layout.name == "single" else [names]):
             cluster = Nodes(self.zc)
             prefix, _, subnet = cluster.net.rpartition(".")

@@ -214,7 +214,7 @@ def test_a_truncation_during_a_rename_leaves_only_the_new_name(zc, proxy, new_bu
         p.fault("after", 1, 1, "DELETE")
         mover = threading.Thread(target=os.rename, args=(m.join("f"), m.join("g")))
         mover.start()
-        time.sleep(0.5)
+        wait_for(lambda: p.stats()["faults"], message="the old name is not deleted")
         try:
             os.close(os.open(m.join("f"), os.O_WRONLY | os.O_TRUNC))
             end = b""

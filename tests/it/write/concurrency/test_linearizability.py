@@ -16,7 +16,7 @@ from servers.s3 import FaultProxy
 from support.paths import ROOT
 from support.race import Disk, Model, result
 from support.race_checks import SEEDS, Observer, compare, folder_of, stored
-from support.sources import CLOUDS, Source
+from support.sources import CLOUDS
 
 RACE = os.path.join(ROOT, "tests/it/support/race.py")
 PARALLEL_SEEDS = 4
@@ -34,12 +34,10 @@ FAULTS = {
     *(pytest.param((kind, *rest), marks=pytest.mark.full) for kind in CLOUDS
       for rest in (("", ""), ("--write-back", "cuts"))),
     pytest.param(("versitygw", "--write-back --defer-renames", "cuts"), marks=pytest.mark.full)])
-def case(request, work):
+def case(request, own_source):
     """Provides (source, mount options, name of a fault set in FAULTS or "")."""
     kind, option, trouble = request.param
-    source = Source(kind, os.path.join(work, "store"), None)
-    yield source, option.split(), trouble
-    source.stop()
+    return own_source(kind), option.split(), trouble
 
 
 def race(folder, seed, *more, trouble=""):

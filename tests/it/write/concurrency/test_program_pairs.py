@@ -14,7 +14,6 @@ import time
 
 import pytest
 from servers.s3 import FaultProxy
-from support.sources import Source
 
 FILES = {"d/f": b"old", "d/other": b"other", "e/keep": b"keep"}
 
@@ -189,13 +188,12 @@ def run_both(top, pair):
 @pytest.fixture(ids="".join, params=[
     ("file", "--write-back"), ("versitygw", ""),
     *(pytest.param(more, marks=pytest.mark.full) for more in [("file", ""), ("versitygw", "--write-back")])])
-def source(request, work):
+def source(request, own_source):
     """Provides each source in turn. Its attribute `options` holds the mount options to use."""
     kind, option = request.param
-    made = Source(kind, os.path.join(work, "store"), None)
+    made = own_source(kind)
     made.options = [option] if option else []
-    yield made
-    made.stop()
+    return made
 
 
 @pytest.fixture(scope="module")

@@ -4,6 +4,7 @@ file, and neither a rename nor a background upload destroys the other machine's 
 
 import ctypes
 import json
+import glob
 import os
 import time
 from pathlib import Path
@@ -156,7 +157,7 @@ def test_the_last_close_wins_over_an_empty_file(zc, proxy, new_bucket):
     bucket, client = new_bucket(server, {}), server.client()
     m = zc.mount(f"s3://{bucket}", "--writable", server=server)
     write_file(m.join("f"), b"")
-    time.sleep(0.3)  # wait until the staged file has been promoted to the cache
+    wait_for(lambda: not glob.glob(m.cache + "/*.staged/*.data"), message="the file is not promoted to the cache")
     with open(m.join("f"), "rb"):
         fd = os.open(m.join("f"), os.O_WRONLY | os.O_TRUNC)
         client.put_object(Bucket=bucket, Key="f", Body=b"theirs")

@@ -11,10 +11,11 @@ import threading
 import time
 
 import pytest
+from support.seeds import seed_or, seeds_or
 from support.sources import Source
-from support.zcache import wait_for
+from support.zcache import settle_proxy, wait_for
 
-SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
+SEED = seed_or(17)
 SECONDS = float(os.environ.get("STRESS_SECONDS") or 6)
 WRITERS, READERS, NAMES = 4, 2, 2
 
@@ -241,7 +242,6 @@ def read(path):
 @pytest.mark.parametrize("seeds", [range(3), pytest.param(range(200), marks=LONG)], ids=["some", "many"])
 def test_two_machines_that_write_the_same_names_agree_on_the_last_write(zc, proxy, new_bucket, seeds):
     p, server = proxy
-    one = os.environ.get("ZCACHE_MODEL_SEED")
     bucket, client = new_bucket(server, {"settled": b""}), server.client()
     env = {**server.env(), "AWS_ENDPOINT_URL": p.url}
     mounts = [zc.mount(f"s3://{bucket}", "--writable", "--metadata-ttl", "minimal", env=env) for _ in range(2)]
@@ -250,7 +250,7 @@ def test_two_machines_that_write_the_same_names_agree_on_the_last_write(zc, prox
         # This write lets the mount learn that the store enforces preconditions.
         with open(m.join("settled"), "wb") as f:
             f.write(b"x")
-    for seed in [int(one)] if one else seeds:
+    for seed in seeds_or(seeds):
         print(f"ZCACHE_MODEL_SEED={seed}")
         rng, folder = random.Random(seed), f"seed{seed}"
         os.mkdir(mounts[0].join(folder))
@@ -266,8 +266,7 @@ def test_two_machines_that_write_the_same_names_agree_on_the_last_write(zc, prox
         for t in rivals:
             t.join()
         p.clear()
-        if "late" in FAULTS[:len(FAULTS) - removes]:
-            time.sleep(2.1)
+        settle_proxy(p, mounts)
         for m in mounts:
             wait_for(lambda m=m: drop_rejected(zc, m), message="some bytes are neither sent nor given up")  # noqa: B023
         changes = [c for t in rivals for c in t.changes]

@@ -13,7 +13,7 @@ import pytest
 from support.conditions import prove_conditions
 from support.data import make_bytes
 from support.idle_clock import no_timer_of
-from support.zcache import wait_for
+from support.zcache import settle_proxy, wait_for
 
 MIB = 1 << 20
 
@@ -129,7 +129,7 @@ def test_a_removed_file_leaves_no_upload(zc, proxy, new_bucket):
         wait_for(uploads)
         os.remove(m.join("f"))
     wait_for(lambda: not uploads())
-    time.sleep(1.5)  # wait for the delayed parts to arrive
+    settle_proxy(p, [m])
     assert not uploads()
     assert m.umount().returncode == 0 and list(stored(server, bucket)) == ["there"]
 

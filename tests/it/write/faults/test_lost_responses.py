@@ -8,7 +8,6 @@ import errno
 import os
 import socket
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -17,7 +16,7 @@ from support.conditions import prove_conditions
 from support.data import write_file
 from support.filtered_bucket import Bucket
 from support.idle_clock import no_timer_of
-from support.zcache import wait_for
+from support.zcache import settle_proxy, wait_for
 
 
 def later(seconds, what):
@@ -102,7 +101,8 @@ def test_the_last_change_wins_after_one_failed_request(zc, proxy, new_bucket, op
             t.start()
         for t in threads:
             t.join()
-        time.sleep(2.5)  # wait for the late requests to reach the store
+        wait_for(lambda: not m.status()["stage"]["unsent"], message="a file is not uploaded")
+        settle_proxy(p, [m])
         for number, (method, fault, does, end) in some:
             wait_for(lambda: found(number) == end, 10, message=f"{method} {fault} {does.__name__}: {found(number)}")  # noqa: B023
     assert not failed

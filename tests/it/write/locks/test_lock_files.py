@@ -14,7 +14,6 @@ from botocore.exceptions import ClientError
 from support.data import MIB, make_bytes
 from support.gateway import Gateway
 from support.global_locks import LEASES, bucket  # noqa: F401
-from support.paths import helper_library
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -89,7 +88,7 @@ def test_a_lookup_under_a_lock_asks_the_store_about_a_file_that_is_being_hashed(
         return m.status()["backend"]["heads"]
 
     hung = tmp_path / "hung"
-    m = bucket.mount(prefix=["env", f"LD_PRELOAD={helper_library(zc.binary, 'hung_reads')}", f"ZC_HUNG_READS={hung}"])
+    m = bucket.mount(prefix=["env", f"LD_PRELOAD={zc.preload('hung_reads')}", f"ZC_HUNG_READS={hung}"])
     with ThreadPoolExecutor() as pool:
         try:
             with open(m.join("shard"), "wb", buffering=0) as f:

@@ -21,6 +21,7 @@ from support.recorded_bucket import (
     save_in_place,
     staged_files,
 )
+from support.seeds import seed_or
 from support.upgrade import upgrade
 from support.zcache import wait_for
 
@@ -242,7 +243,7 @@ def save_checkpoints(directory, renamed, progress):
 
 
 def test_every_returned_rename_survives_a_daemon_kill_in_order(bucket):
-    choose = random.Random(os.environ.get("ZCACHE_MODEL_SEED", "1"))
+    choose = random.Random(str(seed_or(1)))
     bucket.proxy.forwarding = threading.Lock()  # a killed daemon's request must not overlap with its successor's
     m, renamed = bucket.mount(*DEFERRED), []
     for kill in range(int(os.environ.get("KILLS", "4"))):

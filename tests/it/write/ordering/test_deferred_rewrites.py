@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 from support.fragments import drop_fragments, wait_for_running_uploads
-from support.paths import helper_library
 from support.recorded_bucket import (
     BUSY,
     DEFERRED,
@@ -25,6 +24,7 @@ from support.recorded_bucket import (
     staged_files,
 )
 from support.releases import release_binary
+from support.seeds import seed_or
 from support.upgrade import upgrade
 from support.zcache import Zcache, wait_for
 
@@ -259,8 +259,7 @@ def test_a_file_with_a_passthrough_reader_is_rewritten_without_waiting(bucket, c
 def test_a_recovered_file_in_a_store_without_upload_marks_is_rewritten_without_waiting(zc, work, before):
     store, pause = Path(work, "store"), Path(work, "A")
     store.mkdir()
-    libraries = filter(None, [zc.asan_library(), helper_library(zc.binary, "pause_at")])
-    prefix = ["env", "LD_PRELOAD=" + ":".join(libraries), f"ZC_PAUSE_AT={work}"]
+    prefix = ["env", "LD_PRELOAD=" + zc.preload("pause_at"), f"ZC_PAUSE_AT={work}"]
     mount = functools.partial(zc.mount, f"file://{store}", "--writable", *DEFERRED, prefix=prefix)
     m = mount()
     pause.touch()  # holds the upload of each file with this name
@@ -346,7 +345,7 @@ def train(directory, saved, progress):
 
 
 def test_a_daemon_kill_during_replacements_loses_and_reorders_no_save(bucket):
-    choose = random.Random(os.environ.get("ZCACHE_MODEL_SEED", "1"))
+    choose = random.Random(str(seed_or(1)))
     bucket.proxy.forwarding = threading.Lock()  # a killed daemon's request must not overlap with its successor's
     m = bucket.mount(*DEFERRED)
     for run in map(str, range(int(os.environ.get("KILLS", "3")))):

@@ -11,6 +11,7 @@ import threading
 
 import pytest
 from support.data import MIB, make_bytes
+from support.seeds import seed_or
 from support.sources import HIERARCHICAL, ON_CLOUDS, Source
 from support.zcache import wait_for
 
@@ -18,7 +19,7 @@ pytestmark = [pytest.mark.pidns("full"), pytest.mark.in_default]
 
 KINDS = ["file", "versitygw", pytest.param("ceph", marks=pytest.mark.full), "minio", "seaweedfs", "webhdfs",
          "httpfs", *ON_CLOUDS, *(pytest.param(kind, marks=pytest.mark.full) for kind in HIERARCHICAL)]
-SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
+SEED = seed_or(17)
 STEPS = int(os.environ.get("WRITE_STEPS") or 300)
 
 

@@ -13,7 +13,6 @@ from servers import s3
 from support.data import MIB, make_bytes
 from support.gateway import Gateway
 from support.readers import MapReader, Reader
-from support.sources import Source
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -101,10 +100,8 @@ READERS = {"read": (Reader, "main/inner"), "mmap": (MapReader, "main/inner"), "t
 
 
 @pytest.fixture(params=["versitygw", "file", "minio", pytest.param("webhdfs", marks=pytest.mark.full)])
-def source(request, work):
-    made = Source(request.param, os.path.join(work, "store"), lambda: request.getfixturevalue("hdfs_cluster"))
-    yield made
-    made.stop()
+def source(request, own_source):
+    return own_source(request.param)
 
 
 def has_all_bytes(reader):

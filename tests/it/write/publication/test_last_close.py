@@ -9,10 +9,10 @@ import os
 import signal
 import subprocess
 import sys
-import time
 
 import pytest
 from support.fragments import drop_fragments
+from support.idle_clock import let_timers_run
 from support.sources import Source
 from support.zcache import wait_for
 
@@ -323,7 +323,7 @@ def test_the_closes_of_children_and_of_duplicates_publish_nothing(zc, source, op
     place = source.place()
     mount = place.mount(zc, "--writable", *options)
     with programs(mount, HELPERS) as names:
-        time.sleep(0.5)
+        let_timers_run(0.5)
         assert {what: bool(stored(place, name)) for what, name in names.items()} == dict.fromkeys(names, False)
     for what, name in names.items():
         wait_for(lambda n=name: stored(place, n) == FIRST_HALF + SECOND_HALF, 20, message=what)

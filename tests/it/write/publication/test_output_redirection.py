@@ -2,12 +2,10 @@
 """Tests of output redirection (`command > f`) in its usual forms. The store's file must change exactly once, when the
 command has finished."""
 
-import os
 import subprocess
 
 import pytest
 from support.race_checks import Observer, folder_of
-from support.sources import Source
 
 SLOWLY = "echo one; sleep 0.4; echo two"
 OUTPUTS = {
@@ -27,10 +25,8 @@ ENDS = {"added": "former\none\ntwo\n", "nothing": "", "touch": "former\n"}
 
 
 @pytest.fixture
-def source(work):
-    made = Source("versitygw", os.path.join(work, "store"), None)
-    yield made
-    made.stop()
+def source(own_source):
+    return own_source("versitygw")
 
 
 @pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])

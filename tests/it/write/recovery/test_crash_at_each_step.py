@@ -13,13 +13,13 @@ import time
 import pytest
 from support.data import make_bytes
 from support.fragments import quarantined_files
-from support.paths import helper_library
+from support.seeds import seed_or
 from support.sources import ON_CLOUDS, Source
 from support.zcache import alive, wait_for
 
 pytestmark = pytest.mark.pidns("full")
 
-SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
+SEED = seed_or(17)
 STEPS = ["open", "write", "fsync", "write again", "close", "after it"]
 
 
@@ -209,8 +209,7 @@ def test_a_crash_around_each_update_of_a_record_loses_no_confirmed_file(zc, any_
     """Kills a --write-back daemon around each update of a recovery record. The next mount uploads all confirmed files,
     although it runs without --write-back."""
     place, number = any_source.place(), os.path.join(work, "number")
-    library = helper_library(zc.binary, "kill_at")
-    preload = " ".join(filter(None, [zc.asan_library(), library]))
+    preload = zc.preload("kill_at")
     killed, point_cache = 0, zc.place()
     for at in itertools.count(SEED % step, step):
         top = f"at{at}"

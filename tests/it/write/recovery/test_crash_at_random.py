@@ -15,25 +15,24 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from support import race
 from support.race_checks import drop_kept, folder_of, stored
-from support.sources import CLOUDS, Source
+from support.seeds import seed_or
+from support.sources import CLOUDS
 from support.stores import servers_are_idle
 from support.zcache import wait_for
 
 pytestmark = pytest.mark.pidns("full")
 
-SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
+SEED = seed_or(17)
 KILLS = int(os.environ.get("KILLS") or 4)
 
 
 @pytest.fixture(ids="".join, params=[
     ("file", "--write-back"), ("versitygw", ""), ("versitygw", "--write-back"),
     *(pytest.param((kind, option), marks=pytest.mark.full) for kind in CLOUDS for option in ("", "--write-back"))])
-def case(request, work):
-    """Yields a place in a store, and the mount options."""
+def case(request, own_source):
+    """Returns a place in a store, and the mount options."""
     kind, option = request.param
-    source = Source(kind, os.path.join(work, "store"), None)
-    yield source.place(), [option] if option else []
-    source.stop()
+    return own_source(kind).place(), [option] if option else []
 
 
 class VisibleWriters(race.Model):

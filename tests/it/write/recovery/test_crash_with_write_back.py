@@ -14,13 +14,13 @@ import urllib.parse
 
 import pytest
 from support.data import make_bytes
-from support.paths import helper_library
+from support.seeds import seed_or
 from support.sources import ON_CLOUDS, Source
 from support.stores import servers_are_idle
 from support.zcache import alive, wait_for
 
 ROUNDS = int(os.environ.get("WRITE_BACK_KILLS") or 5)
-SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 1)
+SEED = seed_or(1)
 NAMES = ["a", "b", "c"]
 
 
@@ -66,8 +66,7 @@ class Machine:
         self.start()
 
     def start(self):
-        library = helper_library(self.zc.binary, "kill_at")
-        preload = " ".join(filter(None, [self.zc.asan_library(), library]))
+        preload = self.zc.preload("kill_at")
         self.mount = self.place.mount(self.zc, "--writable", "--write-back", point=self.point, cache=self.cache,
                                       prefix=["env", f"LD_PRELOAD={preload}", f"ZC_KILL_AT={self.trigger}"])
 

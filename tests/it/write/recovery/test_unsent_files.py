@@ -9,10 +9,10 @@ import os
 import re
 import signal
 import subprocess
-import time
 
 import pytest
 from support.data import make_bytes, write_file
+from support.idle_clock import let_timers_run
 from support.zcache import alive, wait_for
 
 
@@ -238,7 +238,8 @@ def test_a_recovered_file_is_uploaded_unless_another_node_has_written_its_name(z
     wait_for(lambda: client.get_object(Bucket=bucket, Key="d/result")["Body"].read() ==
              (rival or b"node 1, before its crash"), 10)
     if rival:
-        time.sleep(1)
+        wait_for(lambda: again.status()["stage"]["quarantined"], message="the conflict is not noticed")
+        let_timers_run(1)
         assert client.get_object(Bucket=bucket, Key="d/result")["Body"].read() == rival
         [file] = json.loads(zc.ok("staged", "list", "--json", again).stdout)["files"]
         assert file["path"] == "d/result"
