@@ -4,6 +4,15 @@
 #include "backend/attrs/internal.h"
 #include "base/digest.h"
 
+/* Records contain the time, which would otherwise steer the fuzzer to other inputs in each run. */
+/* NOLINTNEXTLINE(bugprone-reserved-identifier): the linker prescribes this name. */
+int __wrap_clock_gettime(clockid_t id, struct timespec *now)
+{
+    (void)id;
+    *now = (struct timespec){.tv_sec = 1700000000};
+    return 0;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct zc_attrs_registry *registry = zc_attrs_registry_new(&(struct zc_attrs_hooks){0});

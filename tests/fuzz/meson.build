@@ -8,6 +8,8 @@ endif
 # Lets a target supply the headers of a request that no server has received.
 fake_headers = declare_dependency(link_args: '-Wl,--wrap=zc_server_request_header,--wrap=zc_server_headers')
 
+fixed_clock = declare_dependency(link_args: '-Wl,--wrap=clock_gettime')
+
 # The last column is the number of inputs that the gate tries, which take one or two seconds.
 fuzz_targets = [
   ['units', [base_dep], 300000],
@@ -44,7 +46,7 @@ fuzz_targets = [
   ['peer_metadata', [peer_dep], 300000],
   ['peer_notice', [peer_dep], 10000],
   ['shared_mtimes', [backend_dep], 2000],
-  ['attrs', [backend_dep], 150000],
+  ['attrs', [backend_dep, fixed_clock], 150000],
   ['lease', [locks_dep], 1000000],
   ['reuse_record', [peer_dep], 800000],
   ['s3_list', [backend_dep], 100000],
