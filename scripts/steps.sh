@@ -8,22 +8,35 @@
 # shellcheck source=scripts/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
-logs=$root/build-test-logs
-reports=$logs/reports
-current_step='' # the path of the running step's reports, without a suffix
-interruption='' # why the run is cut off
-scratch=''      # a temporary directory of the running step
+has_failed=false # fails the run even if the reports of the failure get lost
+current_step=''  # the path of the running step's reports, without a suffix
+interruption=''  # why the run is cut off
+scratch=''       # a temporary directory of the running step
+
+# Sets `logs` to a directory that no other run in this checkout uses.
+lock_logs() {
+    local number=1
+    logs=$root/build-test-logs
+    while mkdir -p "$logs" && exec {logs_lock}>>"$logs/lock" && ! flock --nonblock "$logs_lock"; do
+        exec {logs_lock}<&-
+        logs=$root/build-test-logs/$((++number))
+        [ $number -lt 100 ] || die "cannot lock a directory in $root/build-test-logs: its file system needs flock"
+    done
+    [ $number = 1 ] || say "another run is active in this checkout, so the logs are in $logs"
+}
 
 # start_run SECONDS SUMMARY-OPTION...: from here on, every exit of the script prints the summary.
 start_run() {
     local signal
+    lock_logs
+    reports=$logs/reports
     rm -rf "$reports"
     mkdir -p "$reports"
     : >"$logs/times"
     set_deadline "$1"
     summary_options=("${@:2}")
     trap summarize EXIT
-    for signal in HUP INT TERM; do
+    for signal in HUP INT QUIT TERM; do
         # shellcheck disable=SC2064
         trap "cut_off 'cut off by SIG$signal'" $signal
     done
@@ -66,7 +79,7 @@ end_steps() {
 summarize() {
     local status=$?
     set +e
-    trap '' HUP INT TERM
+    trap '' HUP INT QUIT TERM
     end_steps
     [ -z "$scratch" ] || rm -rf "$scratch"
     if [ $status != 0 ]; then
@@ -81,7 +94,8 @@ summarize() {
         echo "0 passed, 1 failed"
         exit 1
     fi
-    exec "$root/scripts/test-results" "${summary_options[@]}" "$logs/reports"
+    "$root/scripts/test-results" "${summary_options[@]}" "$logs/reports" && ! $has_failed
+    exit $?
 }
 
 # begin NAME COMMAND...: announces a step, and records the command that repeats it. scripts/test-results counts a step
@@ -94,6 +108,7 @@ begin() {
 
 # finish STATUS: records the running step's duration, and its exit status or the reason why it has none.
 finish() {
+    [ "$1" = 0 ] || has_failed=true
     echo "$1" >"$current_step.status"
     printf '%6d s  %s\n' $((SECONDS - began)) "${current_step##*/}" >>"$logs/times"
     current_step=''
@@ -102,7 +117,7 @@ finish() {
 # launch LOG COMMAND...: starts a command in the background, and leaves its process ID in $!.
 launch() {
     : >"$1"
-    (trap - INT QUIT && "${@:2}") >>"$1" 2>&1 &
+    (trap - INT QUIT && "${@:2}") >>"$1" 2>&1 {logs_lock}<&- &
 }
 
 # await PID FILE: shows the growing file until the launched process ends, and returns its status.

@@ -6,6 +6,7 @@ import signal
 import subprocess
 
 import pytest
+from support.paths import ROOT
 from support.tiny_project import TinyProject
 from support.zcache import alive, wait_for
 
@@ -63,10 +64,26 @@ def test_nothing_is_left_only_while_the_last_verdict_on_this_tree_is_a_pass(gate
     assert gate.run("scripts/test left ci") == (0, ["ci-integration"])
 
 
+def test_another_run_in_the_checkout_takes_no_failure_from_the_gate(gate):
+    gate.write("misformatted.c", "int  x ;\n")
+    gate.write_script("scripts/lint", "scripts/test")
+    status, lines = gate.run("scripts/test ci")
+    assert status == 1 and lines[-3].startswith("failed in format") and lines[-1].endswith(" passed, 1 failed")
+
+
+def test_the_record_of_a_tree_adds_nothing_to_the_repository(gate):
+    """Files that root adds there would break the commits of the checkout's owner."""
+    before = sorted((gate / ".git").rglob("*"))
+    assert gate.run("scripts/test left ci") == (0, PARTS) and sorted((gate / ".git").rglob("*")) == before
+
+
 FAILS_AND_WAITS = """
-import os, pathlib, subprocess, time
+import os, pathlib, subprocess, threading, time
 
 def test_that_fails():
+    thread = threading.Thread(target=open, args=["no such file"])
+    thread.start()
+    thread.join()
     assert "this" == "that"
 
 def test_that_waits():
@@ -91,6 +108,7 @@ def test_a_failure_is_printed_at_once_and_a_run_that_is_cut_off_has_a_summary(wo
     with project.start("exec scripts/test") as run:
         read_until(run, "FAILED tests/it/area/test_tiny.py::test_that_fails")
         read_until(run, "assert 'this' == 'that'")
+        read_until(run, "FileNotFoundError")
         wait_for((project / "daemon").exists, 600)
         run.send_signal(ending)
         summary = run.stdout.read()
@@ -155,3 +173,10 @@ def test_the_gate_fails_a_default_test_that_uses_a_package_a_program_or_a_downlo
     assert status == 1 and [re.search(r"\[(\w+)]", line)[1] for line in commands] == ["numpy", "rsync", "actionlint"]
     status, lines = project.run(commands[0])
     assert status == 1 and "No module named 'numpy'" in "".join(lines)
+
+
+@pytest.mark.needs("root")
+def test_no_command_adds_to_the_minimal_system():
+    places = "/usr/bin/added /root/.cache/zcache/bin/added /tmp/added"
+    subprocess.run([ROOT + "/tests/minimal-system", "sh", "-c", f"touch {places}; ls /tmp/added"], check=True)
+    assert subprocess.check_output([ROOT + "/tests/minimal-system", "sh", "-c", f"! ls {places}"]) == b""
