@@ -377,7 +377,7 @@ def test_a_server_dies_and_comes_back(zc, place):
 
 # S3's servers are frozen in test_faults.py, with more readers.
 @pytest.mark.parametrize("source", params(["webhdfs", "httpfs"]), indirect=True)
-def test_a_server_stands_still(zc, place):
+def test_a_server_stands_still(zc, place, idle_clock):
     """A read of what is not cached fails when its time is over, and not the server's."""
     files = place.fill(lambda prefix: {f"cold{i}": make_bytes(5 * MIB, i) for i in range(3)})
     m = place.mount(zc, "--metadata-ttl", "indefinite", "--read-timeout", "8s")

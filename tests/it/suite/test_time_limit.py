@@ -131,6 +131,15 @@ def test_failure(endless_teardown):
     assert reasons[0].endswith("time limit of 1 s") and reasons[-1].endswith("time limit of 2 s")
 
 
+@pytest.mark.in_gate
+def test_the_reader_of_the_output_survives_the_limit(work):
+    """With a process substitution, it is a child of the runner."""
+    project = TinyProject(work, "@pytest.mark.timeout(1, func_only=True)\ndef test_it():\n    while True:\n"
+                          "        pass\n")
+    _, lines = project.run("bash -c 'exec scripts/test exec /usr/bin/python3 -m pytest tests/it > >(cat)'")
+    assert " 1 failed " in lines[-1]
+
+
 def test_a_test_that_cannot_be_interrupted_loses_its_worker(zc):
     _, lines = run(zc, """
 def test_that_ignores_signals():

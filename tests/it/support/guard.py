@@ -6,8 +6,8 @@ the daemon has read, and a page fault in a mapping also keeps Python's interpret
 
     guard.py RUNNER-PID VARIABLE=VALUE [--network]
 
-The runner's processes are its descendants and those with the variable in their environment. With --network, the guard
-is in the runner's own network namespace, where it also finds daemons that were started with an empty environment.
+The runner's processes are its later descendants and those with the variable in their environment. With --network, the
+guard is in the runner's own network namespace, where it also finds daemons with an empty environment.
 
 Each line on standard input sets the limit to a number of seconds from then, or removes it with 0. At the limit, the
 guard lists the processes in the file that is its standard output. It locks that file until they have ended."""
@@ -97,10 +97,12 @@ class Processes:
     def __init__(self, runner, mark, network):
         self.runner, self.mark, self.network = runner, mark, network
         self.pidfd = os.pidfd_open(runner)
+        # The runner may have inherited children, such as the `tee` of a shell's process substitution.
+        self.spared = {runner, *(pid for pid, parent in _parents().items() if parent == runner and pid != os.getpid())}
 
     def _kill(self, belongs, ended):
         parents = _parents()
-        spared = {self.runner, os.getpid()}
+        spared = self.spared | {os.getpid()}
         found = {pid for pid in parents.keys() - spared if belongs(pid, parents[pid])}
         while children := {pid for pid, parent in parents.items() if parent in found} - found - spared:
             found |= children

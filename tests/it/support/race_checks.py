@@ -10,12 +10,13 @@ import re
 import threading
 
 from support.race import short
+from support.seeds import seeds_or
 from support.sources import CLOUDS
 from support.zcache import wait_for
 
 TEMPORARY = re.compile(r"\.tmp$|^\.|/\.")
 FIRST, _, LAST = (os.environ.get("RACE_SEEDS") or "4").rpartition("-")
-SEEDS = range(int(FIRST or 1), int(LAST) + 1)
+SEEDS = range(int(FIRST), int(LAST) + 1) if FIRST else seeds_or(range(1, int(LAST) + 1))
 
 
 @dataclasses.dataclass

@@ -34,12 +34,8 @@ class Reporter:
     def _record(self, test, event, reason=""):
         print(json.dumps({"test": test, "event": event, "reason": reason}), file=self.file)
 
-    def _print(self, report):
-        terminal = self.config.pluginmanager.get_plugin("terminalreporter")
-        terminal.write(f"\nFAILED tests/it/{report.nodeid} ({report.when})\n{report.longreprtext}\n")
-        for title, text in report.sections:
-            terminal.write(f"--- {title}\n{text}\n")
-        terminal.flush()
+    def _print(self, *lines):
+        self.config.pluginmanager.get_plugin("terminalreporter").write("\n".join(["", *lines, ""]), flush=True)
 
     def pytest_runtest_logstart(self, nodeid):
         self._record(nodeid, "started")
@@ -52,7 +48,12 @@ class Reporter:
         if not report.passed:
             self._record(report.nodeid, report.outcome, _reason(report))
         if report.failed:
-            self._print(report)
+            self._print(f"FAILED tests/it/{report.nodeid} ({report.when})", report.longreprtext,
+                        *(f"--- {title}\n{text}" for title, text in report.sections))
+
+    def pytest_warning_recorded(self, warning_message, nodeid):
+        """An exception in another thread of a test is only a warning, and often the cause of its failure."""
+        self._print(f"WARNING {nodeid}: {warning_message.message}")
 
     def pytest_collectreport(self, report):
         self.pytest_runtest_logreport(report)
