@@ -54,6 +54,7 @@ unit_tests = [
   ['base', 'redact', [], [base_dep]],
   ['base', 'path', [], [base_dep]],
   ['base', 'state', [], [base_dep]],
+  ['base', 'tally', [], [base_dep]],
   ['base', 'thread', [], [base_dep]],
   ['base', 'units', [], [base_dep]],
   ['base', 'worker', [], [base_dep]],
