@@ -43,6 +43,7 @@ enum zc_cluster_feature {
     ZC_FEATURE_PINS = 1 << 3,      /* keeps pinned data sets */
     ZC_FEATURE_MTIMES = 1 << 4,    /* shares the modification times of written files */
     ZC_FEATURE_ATTRS = 1 << 5,     /* shares attribute records */
+    ZC_FEATURE_TALLIES = 1 << 6,   /* keeps the tallies of directory prefetch */
 };
 
 struct zc_cluster_node {

@@ -335,7 +335,7 @@ static int live_new(struct zc_cluster *c, const struct zc_cluster_config *cfg, s
         return r;
     l->said.joined_ms = cluster_id_created_ms(cfg->id_file);
     l->said.features = ZC_FEATURE_PLACEMENT | ZC_FEATURE_CONTENT | ZC_FEATURE_METADATA |
-                       ZC_FEATURE_PINS | ZC_FEATURE_MTIMES | ZC_FEATURE_ATTRS;
+                       ZC_FEATURE_PINS | ZC_FEATURE_MTIMES | ZC_FEATURE_ATTRS | ZC_FEATURE_TALLIES;
     r = live_alone(l);
     return r < 0 ? zc_error_set(err, r, "cannot make a ring: %s", strerror(-r)) : 0;
 }

@@ -77,6 +77,7 @@ int zc_peer_new(const struct zc_peer_config *cfg, struct zc_peer **out, struct z
     peer_directory_init(&p->directory);
     peer_placement_init(&p->placement, zc_peer_call);
     peer_spread_init(&p->spread);
+    zc_tallies_init(&p->tallies);
     p->tell = peer_notifier_new(p);
     int r = p->tell ? 0 : zc_error_set(err, -ENOMEM, "no memory");
     peer_replies_init(&p->replies);
@@ -149,6 +150,7 @@ void zc_peer_free(struct zc_peer *p)
     peer_writers_free(&p->writers);
     peer_directory_free(&p->directory);
     peer_spread_free(&p->spread);
+    zc_tallies_free(&p->tallies);
     peer_notifier_free(p->tell);
     peer_relay_free(p->relay);
     peer_listings_free(p->listings);

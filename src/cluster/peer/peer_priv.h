@@ -41,6 +41,8 @@ struct zc_peer {
     struct peer_directory directory;
     struct peer_placement placement;
     struct peer_spread spread;
+    struct zc_tallies tallies;    /* those that this node keeps for the cluster */
+    _Atomic unsigned tally_calls; /* changes in flight to other nodes */
     struct peer_tell *tell;
     struct peer_relay *relay;
     struct peer_listings *listings;

@@ -62,6 +62,7 @@ static const struct param {
     {"full", PARAM_FLAG, FIELD(full)},
     {"pull", PARAM_FLAG, FIELD(pull)},
     {"doubt", PARAM_FLAG, FIELD(doubt)},
+    {"yield", PARAM_FLAG, FIELD(yields)},
     {"reach", PARAM_REACH},
     {"prio", PARAM_PRIO},
     {"node", PARAM_NODE},

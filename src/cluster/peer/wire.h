@@ -5,7 +5,7 @@
  * Request:
  *     GET /v1/data?source=ID&path=P&version=V&size=N&off=N&len=N[&reach=held|coming|owner]
  *                 [&direct=1][&exact=1][&take=1][&prio=0|1|2][&node=HEX][&doubt=1]
- *                 [&principal=N][&full=1][&pull=1]
+ *                 [&principal=N][&full=1][&pull=1][&yield=1]
  *     source, path, version, size   identify one version of an object, as in zc_objid_of
  *     reach   what the receiving node may do to obtain the data:
  *             (none)  fetch it from the store, as its owner
@@ -18,6 +18,8 @@
  *             with reach=held, it may be referred to a holder
  *     full    with take: the requester has no space to keep the piece
  *     pull    with reach=held: the request is no part of a drain, so --max-peer-rate applies
+ *     yield   the requester wants the data only if no node has it, so a node that has or is
+ *             receiving it refers to itself
  *     doubt   an earlier response for this chunk failed its checksum, so verify the chunk
  *     principal  identifies the requester's credentials (zc_backend_principal); a tenant's source
  *             downloads only for a requester that has the same ones
@@ -74,7 +76,7 @@ struct peer_request {
     uint64_t size, off, len;
     uint64_t principal; /* 0: unknown */
     enum zc_reach reach;
-    bool direct, exact, take, full, pull, doubt, has_node;
+    bool direct, exact, take, full, pull, yields, doubt, has_node;
     enum zc_prio prio;
     uint8_t node[ZC_NODE_ID]; /* the requester's ID */
     unsigned seen;            /* private: one bit per parameter already parsed */

@@ -294,10 +294,14 @@ enum zc_fetched_by {
 /* Per-request state shared with the backend layer that asks peers before the store
  * (cluster/peer/peer.h). */
 struct zc_peering {
-    bool owner;   /* a peer treats this node as the owner, so do not forward to an owner */
-    bool exact;   /* a random read; the surrounding bytes are probably not needed */
-    bool replica; /* a peer treats this node as a replica, so ask the owner directly */
-    bool pull;    /* ask only the holder, and never the store (pull.h) */
+    bool owner;     /* a peer treats this node as the owner, so do not forward to an owner */
+    bool exact;     /* a random read; the surrounding bytes are probably not needed */
+    bool replica;   /* a peer treats this node as a replica, so ask the owner directly */
+    bool pull;      /* ask only the holder, and never the store (pull.h) */
+    bool may_yield; /* get the data only if no other node has it (cluster_prefetch.h) */
+    /* Set by the peer layer: the request has ended for that reason; the owner sends the data while it
+     * downloads it. */
+    bool yielded, relayed;
     _Atomic unsigned char fetched_by; /* enum zc_fetched_by; set by the peer layer */
     /* the bytes now arriving come from a peer; set by the peer layer */
     _Atomic bool peer;

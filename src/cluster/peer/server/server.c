@@ -13,6 +13,7 @@
 #include "cluster/peer/notice/notice_batch.h"
 #include "cluster/peer/notice/notice_relay.h"
 #include "cluster/peer/peer_priv.h"
+#include "cluster/peer/tally/shared_tally.h"
 #include "data/fetch/block_sums.h"
 #include "cluster/peer/reuse/reuse_priv.h"
 
@@ -289,6 +290,20 @@ static void server_object(struct peer_server *s, struct zc_server_req *q, struct
     zc_object_close_background(o);
 }
 
+/* Refers a requester that yields to this node, if this node has the data or is receiving it. */
+static bool server_has_copy(struct peer_server *s, struct zc_server_req *q, struct zc_object *o,
+                            const struct peer_request *r)
+{
+    struct zc_cluster_node self;
+    if (!r->yields || !(zc_object_recorded_bytes(o, r->off, r->len) ||
+                        zc_object_is_arriving(o, r->off, r->len, ZC_REACH_IN_FLIGHT)))
+        return false;
+    zc_object_close_background(o);
+    zc_cluster_self(s->p->cfg.cluster, &self);
+    server_refer(s, q, r, self.id);
+    return true;
+}
+
 static bool server_param(void *arg, const char *key, size_t key_size, const char *value,
                          size_t value_size)
 {
@@ -426,7 +441,7 @@ static void server_data(void *user, struct zc_server_req *q)
     struct zc_object *o = server_open(s, q, r);
     if (o && r->doubt)
         server_doubted(s, q, o, r);
-    else if (o)
+    else if (o && !server_has_copy(s, q, o, r))
         server_object(s, q, o, r);
 }
 
@@ -604,6 +619,7 @@ static void server_refuse(void *user, struct zc_server_req *q, unsigned status)
 static const struct zc_server_route server_routes[] = {
     {"GET", PEER_TARGET, server_data},
     {"POST", REUSE_TARGET, reuse_serve},
+    {"POST", PEER_TALLY_TARGET, peer_tally_serve},
     {"POST", "/v1/ask/" PEER_MTIMES_OP, server_mtimes, .blocks = true},
     {"POST", "/v1/ask/" PEER_ATTRS_OP, server_attrs, .blocks = true},
     {"POST", "/v1/ask/", server_ask, .blocks = true},

@@ -388,6 +388,16 @@ static void test_server_bodies(void **state)
     free(text);
 }
 
+static void test_server_keeps_tallies(void **state)
+{
+    struct pt_world *w = *state;
+    for (size_t size = 0; size <= 32; size += 8) {
+        char text[200] = "";
+        int n = sprintf(text, "POST /v1/tally HTTP/1.1\r\nContent-Length: %zu\r\n\r\n", size);
+        assert_int_equal(ask_raw(w, text, (size_t)n + size), size == 24 ? 200 : 400);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -401,6 +411,7 @@ int main(void)
         PT_TEST(test_server_strangers),
         PT_TEST(test_server_notices_other_readers),
         PT_TEST(test_server_bodies),
+        PT_TEST(test_server_keeps_tallies),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
