@@ -40,8 +40,8 @@ json_t *zc_daemon_cluster_view(void *user);
 struct zc_warm_part zc_daemon_part(struct zc_daemon *d);
 /* Describes a warm request of the cluster for this node. The result points into `req`. */
 struct zc_warm_request zc_daemon_warm_request(struct zc_daemon *d, const struct zc_ctl_body *req);
-/* Like zc_daemon_part, for prefetching. */
-struct zc_warm_part zc_daemon_part_prefetch(struct zc_daemon *d);
+/* Sets the members of *cfg through which directory prefetch works with the other nodes. */
+void zc_daemon_share_prefetch(struct zc_daemon *d, struct zc_vfs_config *cfg);
 
 /* ownership.c: callbacks for the cluster and the cache; `user` is the daemon. */
 uint64_t zc_daemon_used(void *user);

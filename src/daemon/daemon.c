@@ -152,8 +152,8 @@ static int daemon_vfs(struct zc_daemon *d, struct zc_error *err)
                                 .prefetch_files = (unsigned)o->prefetch_files,
                                 .stage = d->stage,
                                 .mountpoint = d->cfg->server ? NULL : d->cfg->mountpoint};
-    if (d->cluster) /* what others own they fetch themselves, and give it to us when we want it */
-        vfs.part = zc_daemon_part_prefetch(d);
+    if (d->cluster)
+        zc_daemon_share_prefetch(d, &vfs);
     int r = zc_vfs_new(&vfs, d->cache, d->fetch, &d->vfs);
     if (r < 0)
         return zc_error_set(err, r, "cannot start the file system: %s", strerror(-r));

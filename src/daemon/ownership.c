@@ -79,10 +79,20 @@ static bool cluster_mine_prefetch(void *user, struct zc_objid id, uint64_t off)
            !zc_peer_holder(d->peer, zc_cluster_key(id.id, off), &holder);
 }
 
-struct zc_warm_part zc_daemon_part_prefetch(struct zc_daemon *d)
+static void cluster_tally(void *user, struct zc_tally_change change, zc_tally_fn *done, void *arg)
 {
-    struct zc_warm_part part = zc_daemon_part(d);
-    part.mine = cluster_mine_prefetch;
-    part.keeps_copies = cluster_keeps_copies(d);
-    return part;
+    struct zc_daemon *d = user;
+    if (d->peer)
+        zc_peer_tally(d->peer, change, done, arg);
+    else if (done)
+        done(arg, 0);
+}
+
+void zc_daemon_share_prefetch(struct zc_daemon *d, struct zc_vfs_config *cfg)
+{
+    cfg->part = zc_daemon_part(d);
+    cfg->part.mine = cluster_mine_prefetch;
+    cfg->part.keeps_copies = cluster_keeps_copies(d);
+    cfg->owns = cluster_mine;
+    cfg->tally = cluster_tally;
 }

@@ -55,8 +55,9 @@ WAITING = ("test_cluster", "test_lost_responses.py", "test_gateway.py", "test_me
            "test_requests.py", "test_write_programs.py", "test_ending_waits.py", "test_waiting_callers.py",
            "test_differential.py", "test_saves.py", "test_guarantees.py", "test_file_operations.py")
 SHORT = ("test_errors.py", "test_credentials_wrong.py", "test_mount.py", "test_names.py")  # come last
-SPREAD = ("test_cluster.py", "test_upgrade.py", "test_lost_responses.py", "test_failing_stores.py",
-          "test_write_conflicts.py", "test_differential.py::test_all", "test_preempted_training.py", *SHORT)
+SPREAD = ("test_cluster.py", "test_cluster_prefetch.py", "test_upgrade.py", "test_lost_responses.py",
+          "test_failing_stores.py", "test_write_conflicts.py", "test_differential.py::test_all",
+          "test_preempted_training.py", *SHORT)
 HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_router", "hdfs_secure", "secure_pair"}
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 

@@ -140,6 +140,7 @@ struct zc_vfs_source {
     _Atomic bool in_order; /* the store's pages arrive in readdir order */
     /* Vfs time until which prefetching is suspended; 0: it is not. */
     _Atomic uint32_t prefetch_paused_until_s;
+    _Atomic uint32_t foreign_misses; /* one bit per recent miss: another node owns its file */
 };
 
 /* A directory in memory. metadata/invariants.c states the relations among its members. */
@@ -329,6 +330,7 @@ struct zc_vfs {
     /* Shared by all prefetch engines. Only the locks of workers are taken under it. */
     pthread_mutex_t prefetch_lock;
     struct prefetch_engine prefetch;
+    struct zc_tallies tallies; /* the misses of spans (prefetch/spans.c), without a cluster */
     struct vfs_follows follows;
     struct vfs_views views;
     _Atomic uint64_t refresh_checks[256]; /* see refresh_should_check */

@@ -73,7 +73,7 @@ void zc_vfs_free(struct zc_vfs *v)
     zc_worker_free(&v->alias_worker);
     zc_worker_free(&v->check_worker);
     zc_worker_free(&v->trimmer);
-    engine_free(&v->prefetch);
+    vfs_prefetch_free(v);
     vfs_moves_free(v);
     vfs_dirs_free(v);
     vfs_sources_free(v);
@@ -125,7 +125,7 @@ static int vfs_open(struct zc_vfs *v, uint64_t node, enum zc_opener who, struct 
         atomic_store(&d->opened, true);
     int r = vfs_open_needs_lookup(v, d, index) ? -ESTALE : vfs_entry_open(v, d, index, who, &o, f);
     if (r == 0 && !zc_object_complete(o))
-        vfs_prefetch_describe(v, d, o);
+        vfs_prefetch_describe(v, d, index, o);
     if (r == 0 && v->cfg.prefetch)
         vfs_prefetch_note(v, d, index, !zc_object_complete(o));
     if (r == 0) {

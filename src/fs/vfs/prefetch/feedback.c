@@ -194,6 +194,7 @@ struct data_set feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d)
         shared = UINT64_MAX;
     struct data_set set = {
         .headroom = ZC_MIN(feedback_headroom(&nearest, UNREAD_ALLOWANCE), ZC_MAX(shared, earned)),
+        .jumps = feedback_jumps(&nearest),
         .shuffled = unordered && feedback_jumps(&nearest)};
     set.wasteful = nearest.visits >= DATA_SET_VISITS && !set.shuffled &&
                    nearest.unread > nearest.read / WASTE_SHARE;

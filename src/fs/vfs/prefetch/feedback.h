@@ -49,6 +49,7 @@ struct prefetch_feedback {
  * nearest one decides. */
 struct data_set {
     uint64_t headroom; /* the bytes that a limited prefetch may still download */
+    bool jumps;        /* see feedback_jumps */
     bool shuffled;     /* its readers jump, and are proven not to be workers in listing order */
     bool wasteful;     /* other readers are leaving much of the prefetched data unread */
 };

@@ -5,9 +5,13 @@
  *
  * A directory's table is divided into groups of GROUP entries, in listing order.
  * This file passes each open to the rules for small files (small_files.c), large files
- * (large_files.c) and small directories (siblings.c). download.c fetches the entries that they select.
+ * (large_files.c) and small directories (siblings.c). A job on several nodes spreads the opens of a
+ * group over all of them, so spans.c adds up their misses, and stride.c follows one node's share of a
+ * pass in listing order. download.c fetches the entries that the rules select.
  */
 #include "fs/vfs/prefetch/group.h"
+
+#include "data/fetch/cluster_prefetch.h"
 
 #include <string.h>
 
@@ -24,13 +28,15 @@ void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
         feedback_add_unread(v, d, -(int64_t)unread);
 }
 
-void vfs_prefetch_describe(struct zc_vfs *v, struct vfs_dir *d, struct zc_object *o)
+void vfs_prefetch_describe(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_object *o)
 {
     bool large = size_is_large(v, zc_object_size(o));
     struct data_set_size size = feedback_note_download(v, d, large);
     zc_object_set_data_set_bytes(o, size.likely);
     if (large && v->cfg.prefetch)
         zc_object_allow_sampling(o, size.cautious);
+    else if (v->cfg.prefetch && v->cfg.tally)
+        zc_object_watch_miss(o, vfs_node(d->id, index));
 }
 
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss)
@@ -52,7 +58,11 @@ void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool
         feedback_add_unread(v, d, -(int64_t)size);
     if (e.passed)
         feedback_note_passed(v, d, e.passed * size);
-    group_prefetch(v, &e, &small);
+    bool unforeseen = counts && !e.prefetched;
+    if (!((unforeseen || e.marked) && stride_prefetch(v, d, &e)))
+        group_prefetch(v, &e, &small);
+    if (unforeseen && !v->cfg.tally) /* in a cluster, only the fetcher knows whether it is a miss */
+        span_note_miss(v, d, index);
     if (opens_dir)
         sibling_note_dir(v, d, miss || e.group_missed);
     else if (counts && e.omitted)
@@ -73,5 +83,6 @@ void zc_vfs_consumed(struct zc_vfs *v, uint64_t node)
     pthread_mutex_unlock(&d->lock);
     for (unsigned i = 0; i < n; i++)
         prefetch_submit(v, &large[i]);
+    large_share(v, d, index);
     vfs_dir_unpin(v, d);
 }

@@ -56,6 +56,14 @@ static bool sample_is_opened(struct sample s)
     return s.opened & s.dirs || sample_files_are_opened(s);
 }
 
+bool sample_counts_as_opened(struct vfs_dir *d)
+{
+    pthread_mutex_lock(&d->lock);
+    bool opened = sample_is_opened(sample_of(d));
+    pthread_mutex_unlock(&d->lock);
+    return opened;
+}
+
 bool sample_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     zc_assert_locked(&d->lock);
@@ -98,6 +106,8 @@ static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uin
                                   .bytes = run->bytes,
                                   .in_order = run->in_order,
                                   .imminent = run->imminent,
+                                  .for_cluster = run->for_cluster,
+                                  .owned = run->owned,
                                   .depth = run->depth + 1,
                                   .limited = run->limited},
                           .kinds = kinds,
@@ -211,9 +221,9 @@ static uint64_t sibling_quota(struct zc_vfs *v, const struct engine_run *run, ui
     return feedback_of_data_set(v, run->d).headroom / ZC_MAX(bytes, 1U);
 }
 
-/* Prefetches the directories of a run. Their listings arrive in any order, so the quota reserves the
- * headroom for those that the reader reaches first. */
-static void sibling_prefetch_run(struct zc_vfs *v, const struct engine_run *run, uint64_t example)
+/* The listings arrive in any order, so the quota reserves the headroom for the directories that the
+ * reader reaches first. */
+void sibling_prefetch_run(struct zc_vfs *v, const struct engine_run *run, uint64_t example)
 {
     struct vfs_dir *d = run->d;
     uint64_t quota = sibling_quota(v, run, example);

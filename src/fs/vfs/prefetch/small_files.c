@@ -170,7 +170,10 @@ struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
     group->seen |= bit;
     group->missed = group->missed || (miss && !e.prefetched);
     e.group_missed = group->missed;
-    e.trigger = group_count(d, &e);
+    e.marked = group->small.marked & bit;
+    group->small.marked &= ~bit;
+    if (!(group->small.picked & bit) || e.evicted)
+        e.trigger = group_count(d, &e);
     e.others = group_entries(d, index / GROUP) - (unsigned)__builtin_popcount(group->small.opened);
     return e;
 }

@@ -175,7 +175,7 @@ static void a_few_files_bring_no_more(void **state)
     struct reading t;
     reading_new(&t, 1000, 100);
     for (unsigned i = 0; i < 31; i++)
-        assert_false(reads(&t, i * 32 + i)); /* one of each group */
+        assert_false(reads(&t, i * 32 + i * i % 31)); /* one of each group, without a stride */
     for (unsigned i = 0; i < 10; i++)
         assert_true(reads(&t, 0));
     asks_for(&t, 31);

@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Directory prefetch for a reader that goes in listing order and takes its share of each round, as
+ * the ranks of a distributed job do. A group has too few of its opens, or none.
+ *
+ * The files of adjacent directories at one depth count as one sequence. If the opens before a miss
+ * have repeated a pattern with gaps, the files that continue the pattern are fetched, and no others.
+ * Some of them are marked, and the open of a marked file continues the prefetch.
+ */
+#include "fs/vfs/prefetch/group.h"
+
+#include <string.h>
+
+#define PERIOD_MAX 1024U
+/* The last open and as many periods as give GROUP_FILES opens to a single rank. */
+#define HISTORY ((GROUP_FILES - 1) * PERIOD_MAX + 1)
+#define AHEAD_FIRST GROUP      /* files ahead of the reader after a miss */
+#define AHEAD_MOST (4 * GROUP) /* the same, after a marked file */
+#define MARK_EVERY (GROUP / 2)
+
+/* The continuation of a pattern. */
+struct stride_walk {
+    struct engine_run run; /* first, for prefetch_after_listing; `from` is the next entry */
+    bool picks[PERIOD_MAX];
+    uint32_t period, phase; /* picks[phase] applies to the next file */
+    uint32_t ahead;         /* picks that are still to be passed */
+    uint32_t taken;
+    bool crosses; /* the pattern has come from another directory, so it may leave this one */
+};
+
+/* Returns the subdirectory of d that is nearest to entry `from` in the direction `step`, pinned. */
+static struct vfs_dir *subdirectory_from(struct zc_vfs *v, struct vfs_dir *d, uint32_t from,
+                                         int step)
+{
+    bool found = false;
+    pthread_mutex_lock(&d->lock);
+    for (unsigned tries = 0; !found && from < d->n && tries < GROUP; tries++) {
+        found = (d->entries[from].flags & (VFS_DIR | VFS_GONE)) == VFS_DIR;
+        from += found ? 0U : (uint32_t)step;
+    }
+    pthread_mutex_unlock(&d->lock);
+    return found ? vfs_dir_of_node(v, vfs_node(d->id, from)) : NULL;
+}
+
+/* Returns the pinned directory at the depth of d that follows it (`step` is 1) or precedes it (-1),
+ * below a common ancestor at most `levels` above. */
+static struct vfs_dir *adjacent_directory(struct zc_vfs *v, struct vfs_dir *d, int step,
+                                          unsigned levels)
+{
+    uint32_t index = 0;
+    struct vfs_dir *parent = levels ? vfs_dir_pin_parent(v, d, &index) : NULL;
+    if (!parent)
+        return NULL;
+    struct vfs_dir *next = subdirectory_from(v, parent, index + (uint32_t)step, step);
+    struct vfs_dir *uncle = next ? NULL : adjacent_directory(v, parent, step, levels - 1);
+    if (uncle) {
+        pthread_mutex_lock(&uncle->lock);
+        index = step > 0 ? 0 : uncle->n - 1;
+        pthread_mutex_unlock(&uncle->lock);
+        next = subdirectory_from(v, uncle, index, step);
+        vfs_dir_unpin(v, uncle);
+    }
+    vfs_dir_unpin(v, parent);
+    return next;
+}
+
+static bool entry_is_file(const struct vfs_dir *d, uint32_t index)
+{
+    return !(d->entries[index].flags & (VFS_DIR | VFS_GONE));
+}
+
+/* Returns true if an entry was opened, or was fetched as a part of a pattern. */
+static bool entry_is_picked(const struct vfs_dir *d, uint32_t index)
+{
+    if (index / GROUP >= d->groups_n)
+        return false;
+    const struct vfs_group *group = &d->groups[index / GROUP];
+    return (group->seen | group->small.picked) & group_bit(index);
+}
+
+/* The files up to an open, going back: picked[0] is that open. */
+struct history {
+    bool picked[HISTORY];
+    uint32_t n;
+    uint32_t own; /* how many of them lie in the open's directory */
+};
+
+static void history_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct history *h)
+{
+    h->n = h->own = 0;
+    vfs_dir_pin(d);
+    for (uint32_t end = index + 1, gap = 0; d; end = UINT32_MAX) {
+        pthread_mutex_lock(&d->lock);
+        uint32_t before = h->n;
+        for (uint32_t i = ZC_MIN(end, d->state == VFS_LISTED ? d->n : 0); i-- && h->n < HISTORY;) {
+            if (!entry_is_file(d, i))
+                continue;
+            h->picked[h->n] = entry_is_picked(d, i);
+            gap = h->picked[h->n++] ? 0 : gap + 1;
+        }
+        pthread_mutex_unlock(&d->lock);
+        h->own = h->own ? h->own : h->n;
+        bool more = before < h->n && h->n < HISTORY && gap < PERIOD_MAX;
+        struct vfs_dir *previous = more ? adjacent_directory(v, d, -1, FEEDBACK_LEVELS) : NULL;
+        vfs_dir_unpin(v, d);
+        d = previous;
+    }
+}
+
+/* Returns the shortest period with gaps that the history has repeated, or 0. The latest period is not
+ * compared, because other ranks of this node may not have finished it. */
+static uint32_t history_period(const struct history *h)
+{
+    for (size_t period = 2; (GROUP_FILES - 1) * period < h->n; period++) {
+        const bool *second = h->picked + period;
+        if (second[0] && second[2 * period] && memcmp(second, second + period, period) == 0 &&
+            memchr(second, false, period))
+            return (uint32_t)period;
+    }
+    return 0;
+}
+
+/* Advances to the next pick that is not fetched yet, and marks it. Returns false at the end of the
+ * directory or of the walk. */
+static bool walk_take(const struct zc_vfs *v, struct stride_walk *w, uint32_t *index)
+{
+    struct vfs_dir *d = w->run.d;
+    bool found = false;
+    pthread_mutex_lock(&d->lock);
+    if (!group_make(d))
+        w->ahead = 0;
+    while (!found && w->ahead && w->run.from < d->n) {
+        *index = w->run.from++;
+        if (!entry_is_file(d, *index))
+            continue;
+        bool picks = w->picks[w->phase];
+        w->phase = (w->phase + 1) % w->period;
+        w->ahead -= picks;
+        found = picks && !entry_is_picked(d, *index) && !size_is_large(v, entry_size(d, *index));
+    }
+    if (found) {
+        struct vfs_group *group = &d->groups[*index / GROUP];
+        group->small.picked |= group_bit(*index);
+        group->small.marked |= w->taken++ % MARK_EVERY ? 0 : group_bit(*index);
+        group->skipped &= ~group_bit(*index);
+    }
+    pthread_mutex_unlock(&d->lock);
+    return found;
+}
+
+/* Fetches the picks from w->run on, and waits for the listing of a directory that has none. */
+static void walk_continue(struct zc_vfs *v, struct engine_run *position)
+{
+    struct stride_walk *w = zc_container_of(position, struct stride_walk, run);
+    vfs_dir_pin(w->run.d);
+    for (bool more = true; more;) {
+        struct vfs_dir *d = w->run.d;
+        struct engine_run run = w->run;
+        while (more && walk_take(v, w, &run.from)) {
+            run.to = run.from + 1;
+            more = prefetch_submit(v, &run);
+        }
+        pthread_mutex_lock(&d->lock);
+        more = more && w->ahead && w->crosses && d->state == VFS_LISTED && d->n &&
+               entry_is_file(d, d->n - 1);
+        pthread_mutex_unlock(&d->lock);
+        w->run.d = more ? adjacent_directory(v, d, 1, FEEDBACK_LEVELS) : NULL;
+        w->run.from = 0;
+        vfs_dir_unpin(v, d);
+        more = w->run.d != NULL;
+        if (more && prefetch_after_listing(v, &w->run, sizeof(*w), walk_continue)) {
+            vfs_dir_unpin(v, w->run.d);
+            return;
+        }
+    }
+}
+
+bool stride_prefetch(struct zc_vfs *v, struct vfs_dir *d, const struct open_event *e)
+{
+    /* Nodes that keep no copies prefetch for each other's readers. */
+    if (v->cfg.part.mine && !v->cfg.part.keeps_copies)
+        return false;
+    struct data_set set = feedback_of_data_set(v, d);
+    if (set.jumps || set.headroom == 0)
+        return false;
+    struct history h;
+    history_read(v, d, e->index, &h);
+    struct stride_walk w = {.run = {.d = d,
+                                    .from = e->index + 1,
+                                    .bytes = RUN_BYTES,
+                                    .in_order = true,
+                                    .imminent = true,
+                                    .limited = true},
+                            .period = history_period(&h),
+                            .ahead = e->marked ? AHEAD_MOST : AHEAD_FIRST};
+    if (w.period == 0)
+        return false;
+    for (uint32_t i = 0; i < w.period; i++)
+        w.picks[i] = h.picked[2 * w.period - 1 - i];
+    w.crosses = memchr(h.picked + h.own, true, h.n - h.own) != NULL;
+    walk_continue(v, &w.run);
+    return true;
+}

@@ -1,0 +1,209 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests of directory prefetch for a job on several nodes.
+
+The ranks read in rounds, and all background work ends between two rounds. A miss is a read of a file that no node has
+requested from the store, so the counts do not depend on the machine's speed."""
+
+import dataclasses
+import json
+import random
+from pathlib import Path
+
+import pytest
+from servers.oddstore import OddStore
+from support.idle_clock import let_timers_run
+from support.loopback import Nodes
+from support.releases import PREVIOUS, release_binary
+from support.zcache import settle
+
+SIZE, CHUNK, WORKERS = 2000, 1 << 20, 4
+
+pytestmark = pytest.mark.usefixtures("idle_clock")
+
+
+def data_set(files, folder, size=SIZE, root="data"):
+    return {f"{root}/{i // folder:04}/{i:05}.jpg": random.Random(i).randbytes(size) for i in range(files)}
+
+
+def divide(keys, ranks, shuffle=True):
+    order = random.Random(1).sample(list(keys), len(keys)) if shuffle else list(keys)
+    return [order[rank::ranks] for rank in range(ranks)]
+
+
+@dataclasses.dataclass
+class Costs:
+    misses: float   # per read
+    store: float    # bytes from the store, per byte read
+    between: float  # bytes between nodes, likewise, without the pulls that move data to its owners
+
+
+class Site:
+    def __init__(self, zc, store):
+        self.zc, self.store, self.nodes, self.mounts = zc, store, Nodes(zc), []
+
+    def start(self, count, *options):
+        for _ in range(count):
+            self.mounts.append(self.nodes.start(len(self.mounts) + 1, "s3://bucket", "--frozen", "--chunk-size",
+                                                str(CHUNK), *options, server=self.store))
+        self.nodes.meet(*self.mounts)
+        return self.mounts[-count:]
+
+    def between(self):
+        peers = [m.status()["cluster"]["peer"] for m in self.mounts]
+        return sum(peer["bytes_in"] - peer["pulled_bytes"] for peer in peers)
+
+    def run(self, mounts, shares, workers=WORKERS, lists=True):
+        """Lets each mount read its share, and returns the costs."""
+        for m in mounts if lists else ():
+            assert list(Path(m.path).rglob("*"))
+        sent, between, misses, reads = self.store.sent, self.between(), 0, []
+        for at in range(0, max(map(len, shares)), workers):
+            requested = {key for method, key, *_ in self.store.requests if method == "GET"}
+            for m, share in zip(mounts, shares, strict=True):
+                for key in share[at:at + workers]:
+                    misses += key not in requested
+                    assert Path(m.join(key)).read_bytes() == self.store.objects[key][0]
+                    reads.append(len(self.store.objects[key][0]))
+            let_timers_run(0.02)
+        settle(self.mounts)
+        return Costs(misses / len(reads), (self.store.sent - sent) / sum(reads),
+                     (self.between() - between) / sum(reads))
+
+
+@pytest.fixture
+def site(zc):
+    with OddStore() as store:
+        yield Site(zc, store)
+
+
+def fill(site, objects):
+    for key, data in objects.items():
+        site.store.put(key, data)
+    return list(objects)
+
+
+@pytest.mark.parametrize(("nodes", "readers", "folder", "options"), [
+    pytest.param(6, 6, 1300, [], marks=pytest.mark.in_gate),
+    pytest.param(6, 2, 50, [], marks=pytest.mark.in_gate),
+    (6, 6, 10, []), (6, 5, 20, []), (2, 2, 33, []), (1, 1, 10, []),
+    (6, 3, 1300, ["--replicate", "owner-only"]),
+])
+def test_a_shuffled_epoch_misses_a_fifth_at_most(site, nodes, readers, folder, options):
+    keys = fill(site, data_set(320 * readers, folder))
+    costs = site.run(site.start(nodes, *options)[:readers], divide(keys, readers))
+    assert costs.misses <= 0.2 and costs.store <= 1.01 and costs.between <= 1.05, costs
+
+
+def test_readers_without_a_share_prefetch_into_the_cache_nodes(site):
+    keys = fill(site, data_set(1600, 400))
+    site.start(2)
+    costs = site.run(site.start(5, "--no-share"), divide(keys, 5))
+    assert costs.misses <= 0.2 and costs.store <= 1.01, costs
+
+
+def test_an_epoch_that_lists_nothing_is_prefetched(site):
+    keys = fill(site, data_set(1920, 20))
+    costs = site.run(site.start(6), divide(keys, 6), lists=False)
+    assert costs.misses <= 0.25 and costs.store <= 1.01, costs
+
+
+def test_samples_with_a_directory_each_are_prefetched(site):
+    samples = [(f"data/{i:04}/image", f"data/{i:04}/label") for i in range(960)]
+    fill(site, {key: key.encode() * 100 for sample in samples for key in sample})
+    shares = [[key for sample in share for key in sample] for share in divide(samples, 6)]
+    costs = site.run(site.start(6), shares)
+    assert costs.misses <= 0.25 and costs.store <= 1.01, costs
+
+
+@pytest.mark.parametrize(("readers", "folder", "run"), [
+    pytest.param(6, 50, 1, marks=pytest.mark.in_gate), (6, 10, 1), (2, 1300, 1), (5, 37, 2), (6, 1300, 3)])
+def test_a_pass_in_listing_order_is_prefetched_to_its_readers(site, readers, folder, run):
+    """`run` is the number of consecutive files that a node takes, as with several ranks on it."""
+    keys = fill(site, data_set(300 * readers, folder))
+    shares = [[key for i, key in enumerate(keys) if i // run % readers == rank] for rank in range(readers)]
+    costs = site.run(site.start(readers), shares)
+    assert costs.misses <= 0.1 and costs.store <= 1.01 and costs.between <= 0.2, costs
+
+
+def test_files_above_one_chunk_are_prefetched(site):
+    keys = fill(site, data_set(192, 192, CHUNK + 1000))
+    costs = site.run(site.start(4), divide(keys, 4), workers=1)
+    assert costs.misses <= 0.4 and costs.store <= 1.01, costs
+
+
+def test_another_job_takes_no_share_of_the_prefetch(site):
+    first, second = fill(site, data_set(640, 64)), fill(site, data_set(960, 64, root="other"))
+    costs = site.run(site.start(5), divide(first, 2) + divide(second, 3))
+    assert costs.misses <= 0.2 and costs.store <= 1.01, costs
+
+
+def scattered(keys, ranks):
+    return divide(random.Random(2).sample(keys, len(keys) // 30), ranks)
+
+
+def scattered_on_all_ranks(keys, ranks):
+    subset = scattered(keys, 1)[0]
+    return [random.Random(rank).sample(subset, len(subset)) for rank in range(ranks)]
+
+
+def scattered_in_sorted_ranges(keys, ranks):
+    subset = sorted(scattered(keys, 1)[0])
+    return [subset[len(subset) * rank // ranks:len(subset) * (rank + 1) // ranks] for rank in range(ranks)]
+
+
+def some_directories(keys, ranks):
+    return divide([key for key in keys if int(key.split("/")[1]) % 10 == 3], ranks)
+
+
+def first_two_of_each_directory(keys, ranks):
+    directories = {}
+    for key in keys:
+        directories.setdefault(key.split("/")[1], []).append(key)
+    return divide([key for files in directories.values() for key in files[:2]], ranks)
+
+
+@pytest.mark.parametrize("folder", [12, 200])
+@pytest.mark.parametrize("subset", [scattered, scattered_on_all_ranks, scattered_in_sorted_ranges, some_directories,
+                                    first_two_of_each_directory])
+def test_a_sparse_subset_costs_no_more_than_on_one_node(site, zc, subset, folder):
+    shares = subset(fill(site, data_set(4800, folder)), 6)
+    alone = zc.mount("s3://bucket", "--frozen", server=site.store)
+    site.run([alone], [[key for step in zip(*shares, strict=False) for key in step]], workers=6 * WORKERS)
+    settle([alone])
+    on_one_node, site.store.sent = site.store.sent, 0
+    site.run(site.start(6), [share[:min(map(len, shares))] for share in shares])
+    assert site.store.sent <= on_one_node
+
+
+def test_prefetch_stops_with_the_job(site):
+    keys = fill(site, data_set(3200, 800))
+    site.run(site.start(4), [share[:50] for share in divide(keys, 4)])
+    sent = site.store.sent
+    let_timers_run(2)
+    assert site.store.sent == sent < 0.3 * len(keys) * SIZE
+
+
+@pytest.mark.parametrize("cached", [1, 0.7])
+def test_files_that_a_node_has_are_not_copied_for_others(site, cached):
+    keys = fill(site, data_set(1280, 320))
+    mounts = site.start(8)
+    site.zc.ok("warm", "--cluster", *map(mounts[0].join, random.Random(3).sample(keys, int(cached * len(keys)))))
+    costs = site.run(mounts, divide(keys, 8))
+    assert costs.store <= 1.01 - cached and costs.between <= 0.92, costs
+
+
+def test_nodes_that_read_their_own_files_prefetch_only_those(site):
+    keys, mounts = fill(site, data_set(1600, 400)), site.start(8)
+    located = json.loads(site.zc.run("locate", "--json", *map(mounts[0].join, keys)).stdout)["files"]
+    owners = {key: file["node"] for key, file in zip(keys, located, strict=True)}
+    costs = site.run(mounts, [[key for key in divide(keys, 1)[0] if owners[key] == f"n{i + 1}"] for i in range(8)])
+    assert costs.misses <= 0.5 and costs.store <= 1.01 and costs.between <= 0.05, costs
+
+
+def test_owners_of_an_earlier_release_do_not_stop_prefetch(site, zc, monkeypatch):
+    keys = fill(site, data_set(1600, 400))
+    with monkeypatch.context() as patch:
+        patch.setattr(zc, "binary", release_binary(PREVIOUS))
+        site.start(3)
+    costs = site.run(site.start(5), divide(keys, 5))
+    assert costs.misses <= 0.2 and costs.store <= 1.01, costs
