@@ -45,3 +45,8 @@ def test_large_node_measures_each_case(run_quickly):
 def test_scale_measures_each_kind_of_cache(run_quickly, kind, result):
     results = run_quickly("scale", "--only", kind, "--build", pathlib.Path(ROOT, "build"))
     assert results[f"{kind}-small-{result}"] > 0 and results[f"{kind}-medium-{result}"] > 0
+
+
+def test_grid_measures_a_cell(run_quickly):
+    results = run_quickly("grid", "--runs", "0")
+    assert 0 < results["worst-misses"] < 100 and results["worst-store"] >= 1 and results["worst-nodes"] == 3
