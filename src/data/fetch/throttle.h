@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The prefetch throttle, which limits a source's prefetch to the bandwidth that its readers leave.
+ * The prefetch throttle: prefetch runs unless there is evidence that the link is full.
  *
- * Prefetch hides latency. On a full link it adds no throughput, and only takes the link from readers
- * that wait. The throttle tells the two apart by measurement, much as TCP Vegas does. The baseline is
- * the rate of one download while no prefetch is in flight. A round ends after a number of downloads
- * during prefetch. Its throughput, divided by the baseline, is the number of downloads that the path
- * can carry without slowing them. Prefetch may use twice the part of that number which the readers do
- * not need. Its limit thus doubles in each round while latency is the bottleneck. If the readers alone
- * fill the link, prefetch pauses, for longer each time, before it tries again.
+ * On a full link, each download slows down in proportion to the number in flight. The throttle
+ * therefore keeps two samples of the readers' recent downloads: those that ran alone, and those that
+ * ran beside prefetch. The link counts as full while the second sample shows a good part of that
+ * slowdown, and prefetch then starts only when no reader waits. The samples are compared again after
+ * each download, so the pause ends as soon as the readers turn out to be as slow without prefetch,
+ * and at the latest when the evidence expires.
  *
- * Throughput is measured instead of delay, because the variance of a store's response time exceeds
- * the queueing delay of a data center's links.
+ * Prefetch cannot be recalled, so it starts with as many downloads as the link has been seen to
+ * carry while one response is awaited. For a distant store, that is no restriction. Each completed
+ * prefetch allows one more.
  *
- * Threads: any. The lock is a leaf lock.
+ * Threads: any, but one at a time for each download. The lock is a leaf lock.
  */
 #ifndef ZC_FETCH_THROTTLE_H
 #define ZC_FETCH_THROTTLE_H
@@ -21,43 +21,48 @@
 #include "base/base.h"
 
 #include <pthread.h>
-#include <stdatomic.h>
 
 struct zc_fetch_src;
 
-/* Sums over the intervals in which prefetch was in flight, or over those in which it was not. */
+/* Downloads in flight. Integrals and sums of these numbers have the same type. */
+struct throttle_load {
+    double reads, prefetches;
+};
+
+/* Decaying sums over downloads of readers. */
 struct throttle_sample {
-    double bytes, prefetch_bytes;  /* the first includes the second */
-    double busy_ns;                /* time with any download in flight */
-    double reader_ns, prefetch_ns; /* the durations of all such downloads */
-    unsigned downloads;
+    double downloads, bytes;
+    double wait_ns, body_ns;   /* before and after the first byte */
+    struct throttle_load load; /* the mean during each download */
+};
+
+struct throttle_download {
+    bool prefetch; /* a directory prefetch; any other download counts as a reader's */
+    uint64_t bytes, awaited;
+    int64_t began_ns, first_byte_ns;
+    struct throttle_load integral; /* the throttle's, at began_ns */
 };
 
 struct fetch_throttle {
     pthread_mutex_t lock;
-    _Atomic uint64_t arrived[2]; /* bytes that no sample includes yet; [1] is for prefetch */
-    unsigned reads, prefetches;  /* downloads in flight */
-    int64_t changed_ns;          /* when one of these numbers last changed */
-    struct throttle_sample baseline, round;
-    unsigned limit;        /* on `prefetches` */
-    unsigned pause;        /* downloads of readers that must end before prefetch resumes */
-    unsigned pause_rounds; /* the length of the next pause for a full link */
-    unsigned doubts;       /* rounds of low efficiency so far */
+    struct throttle_load load, integral; /* the second is over the time until changed_ns */
+    int64_t changed_ns;
+    struct throttle_sample alone, beside;
+    double age;       /* of `beside`, in downloads of readers */
+    double completed; /* prefetches since the link last counted as full */
 };
 
 void fetch_throttle_init(struct fetch_throttle *t);
 void fetch_throttle_free(struct fetch_throttle *t);
-/* These bracket a download. Every download that is no directory prefetch counts as a reader's. */
-void fetch_throttle_begin(struct fetch_throttle *t, bool prefetch, int64_t now_ns);
-void fetch_throttle_end(struct fetch_throttle *t, bool prefetch, int64_t now_ns);
+void fetch_throttle_begin(struct fetch_throttle *t, struct throttle_download *d, bool prefetch,
+                          uint64_t bytes, int64_t now_ns);
+/* A download ends with its last byte, because its waiters start their next ones at once. */
+void fetch_throttle_arrived(struct fetch_throttle *t, struct throttle_download *d, uint64_t bytes,
+                            int64_t now_ns);
+/* Ends a download, unless all its bytes have arrived. An incomplete download is no evidence. */
+void fetch_throttle_end(struct fetch_throttle *t, struct throttle_download *d, int64_t now_ns);
 /* Returns true if a further prefetch may start. One may always start on an idle link. */
 bool fetch_throttle_admits(struct fetch_throttle *t);
-
-static inline void fetch_throttle_arrived(struct fetch_throttle *t, bool prefetch, uint64_t bytes)
-{
-    atomic_fetch_add_explicit(&t->arrived[prefetch], bytes, memory_order_relaxed);
-}
-
 /* fetch_throttle_admits for a source. */
 bool zc_fetch_src_admits_prefetch(struct zc_fetch_src *src);
 

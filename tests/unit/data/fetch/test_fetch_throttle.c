@@ -4,7 +4,7 @@
 #include "data/fetch/throttle.h"
 #include "unit.h"
 
-#define STEP_NS (2 * ZC_NS_PER_MS)
+#define STEP_NS (ZC_NS_PER_MS / 4) /* a download wastes the rest of its last step */
 #define SLOTS 128
 #define PREFETCH_MAX 32U
 #define FILE_BYTES 100000
@@ -20,6 +20,7 @@ struct download {
     bool active, prefetch;
     int64_t first_byte_ns;
     uint64_t left;
+    struct throttle_download counted;
 };
 
 struct model {
@@ -52,7 +53,7 @@ static void model_start(struct model *m, const struct path *path, bool prefetch)
     if (!prefetch && path->large)
         d->left *= 100;
     m->in_flight[prefetch]++;
-    fetch_throttle_begin(&m->throttle, prefetch, m->now_ns);
+    fetch_throttle_begin(&m->throttle, &d->counted, prefetch, d->left, m->now_ns);
 }
 
 static void model_transfer(struct model *m, const struct path *path)
@@ -66,12 +67,9 @@ static void model_transfer(struct model *m, const struct path *path)
         uint64_t bytes = ZC_MIN(d->left, (uint64_t)(path->mbit / 8000 * STEP_NS / receiving));
         d->left -= bytes;
         m->bytes[d->prefetch] += bytes;
-        fetch_throttle_arrived(&m->throttle, d->prefetch, bytes);
+        fetch_throttle_arrived(&m->throttle, &d->counted, bytes, m->now_ns);
         d->active = d->left > 0;
-        if (d->active)
-            continue;
-        m->in_flight[d->prefetch]--;
-        fetch_throttle_end(&m->throttle, d->prefetch, m->now_ns);
+        m->in_flight[d->prefetch] -= !d->active;
     }
 }
 
@@ -88,6 +86,14 @@ static void model_run(struct model *m, const struct path *path, unsigned seconds
         m->now_ns += STEP_NS;
         model_transfer(m, path);
     }
+}
+
+/* Returns true if the throttle admits as many prefetches as the engine has slots. */
+static bool fills_its_slots(struct model *m, const struct path *path)
+{
+    while (m->in_flight[1] < PREFETCH_MAX && fetch_throttle_admits(&m->throttle))
+        model_start(m, path, true);
+    return m->in_flight[1] == PREFETCH_MAX;
 }
 
 static void model_init(struct model *m, uint64_t seed)
@@ -142,7 +148,7 @@ static void run_scenario(const struct scenario *sc, uint64_t seed)
         fail_msg("%s, seed %u: readers %.2f, total %.2f", sc->name, (unsigned)seed, readers / alone,
                  total / alone);
     if (sc->path.readers == 0)
-        assert_true(with.throttle.limit >= PREFETCH_MAX);
+        assert_true(fills_its_slots(&with, &sc->path));
     fetch_throttle_free(&with.throttle);
     fetch_throttle_free(&without.throttle);
 }
@@ -160,9 +166,9 @@ static void a_pause_ends_when_the_readers_stop(void **state)
     struct model m;
     model_init(&m, 1);
     model_run(&m, &full, 10, true);
-    assert_true(m.throttle.pause > 0);
+    assert_true(m.bytes[1] < m.bytes[0] / 4);
     model_run(&m, &(struct path){0, 30, 10000}, 2, true);
-    assert_true(m.throttle.limit >= PREFETCH_MAX);
+    assert_true(fills_its_slots(&m, &distant));
     fetch_throttle_free(&m.throttle);
 }
 
