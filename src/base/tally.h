@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A table of tallies, which are sets of 64 bits under a hashed key. Its size is bounded: it forgets a
- * tally that has not changed for an hour, and earlier if it needs the space.
+ * A table of tallies, which are sets of 64 bits under a hashed key. Its size is bounded: it forgets
+ * a tally that has not changed for an hour, and earlier if it needs the space.
  *
  * Threads: any; nothing blocks.
  */

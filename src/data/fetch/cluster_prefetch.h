@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The fetcher's part in prefetch for a job on several nodes. It reports the files that an application
- * had to get from the store, and downloads a file for the job only if no other node has it.
+ * The fetcher's part in prefetch for a job on several nodes. It reports the files that an
+ * application had to get from the store, and downloads a file for the job only if no other node has
+ * it.
  *
  * Threads: any; nothing blocks.
  */
@@ -21,7 +22,8 @@ void zc_object_watch_miss(struct zc_object *o, uint64_t tag);
 
 /* These bracket a prefetch that waits with `w`, and that need not reach this node. Unless an
  * application has the object open, its background requests end as soon as another node is known to
- * have their data. The waiter then fails with -EEXIST, and other waiters send their own requests. */
+ * have their data. The waiter then fails with -EEXIST, and other waiters send their own
+ * requests. */
 void zc_object_begin_cluster_prefetch(struct zc_object *o, struct zc_waiter *w);
 void zc_object_end_cluster_prefetch(struct zc_object *o, struct zc_waiter *w);
 

@@ -299,8 +299,8 @@ struct zc_peering {
     bool replica;   /* a peer treats this node as a replica, so ask the owner directly */
     bool pull;      /* ask only the holder, and never the store (pull.h) */
     bool may_yield; /* get the data only if no other node has it (cluster_prefetch.h) */
-    /* Set by the peer layer: the request has ended for that reason; the owner sends the data while it
-     * downloads it. */
+    /* Set by the peer layer: the request has ended for that reason; the owner sends the data while
+     * it downloads it. */
     bool yielded, relayed;
     _Atomic unsigned char fetched_by; /* enum zc_fetched_by; set by the peer layer */
     /* the bytes now arriving come from a peer; set by the peer layer */

@@ -52,8 +52,9 @@ struct zc_vfs_config {
     bool prefetch;           /* prefetch the rest of a directory once some of its files were read */
     /* limits prefetching to this node's pieces; no limit if `mine` is NULL */
     struct zc_warm_part part;
-    /* These are NULL without a cluster, and their `user` is part.user. The first returns true if this
-     * node owns the piece. The second changes a tally that the nodes share, like zc_peer_tally. */
+    /* These are NULL without a cluster, and their `user` is part.user. The first returns true if
+     * this node owns the piece. The second changes a tally that the nodes share, like
+     * zc_peer_tally. */
     bool (*owns)(void *user, struct zc_objid id, uint64_t off);
     void (*tally)(void *user, struct zc_tally_change change, zc_tally_fn *done, void *arg);
     struct zc_stage *stage; /* holds the staged files; NULL if no source is writable */

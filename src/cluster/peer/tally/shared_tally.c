@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The client and the server of shared tallies. A change is never repeated, because a tally is only a
- * hint for prefetch. */
+/* The client and the server of shared tallies. A change is never repeated, because a tally is only
+ * a hint for prefetch. */
 #include "cluster/peer/tally/shared_tally.h"
 
 #include "cluster/peer/client/loops.h"

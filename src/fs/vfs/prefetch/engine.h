@@ -43,8 +43,7 @@ struct engine_run {
     bool imminent;
     uint64_t data_set_bytes;
     uint32_t refetch_from; /* likewise: earlier entries are omitted if they have been opened */
-    uint64_t
-        unused_kinds; /* likewise: files whose feedback_kind has one of these bits are omitted */
+    uint64_t unused_kinds; /* likewise: files whose feedback_kind has such a bit are omitted */
     bool for_cluster; /* likewise: any node may read the files, so one copy of each is enough */
     bool owned;       /* with for_cluster: only the files that this node owns are fetched */
 };
@@ -180,8 +179,8 @@ void vfs_prefetch_init(struct zc_vfs *v);
 void vfs_prefetch_free(struct zc_vfs *v);
 /* Records that an entry was opened. `miss`: the file was not fully cached. */
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss);
-/* Tells the fetcher the size of the data set to which an uncached entry belongs, and in a cluster to
- * report its miss. */
+/* Tells the fetcher the size of the data set to which an uncached entry belongs, and in a cluster
+ * to report its miss. */
 void vfs_prefetch_describe(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
                            struct zc_object *o);
 /* Resets the prefetch state of an entry that the user has evicted, so that later opens count from

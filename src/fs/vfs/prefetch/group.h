@@ -18,8 +18,8 @@ struct small_files {
      * following groups were fetched too. */
     uint32_t fetched;
     bool deferred; /* its prefetch stopped at the limit on unread bytes */
-    /* One bit per entry that was fetched as a part of a pattern (stride.c), and per entry among these
-     * whose open continues the pattern. */
+    /* One bit per entry that was fetched as a part of a pattern (stride.c), and per entry among
+     * these whose open continues the pattern. */
     uint32_t picked, marked;
 };
 
@@ -127,7 +127,8 @@ bool sample_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 
 /* Applies the feedback to an open. Returns true if *run was queued. */
 bool group_prefetch(struct zc_vfs *v, const struct open_event *e, struct engine_run *run);
-/* Fetches the files that continue a pattern of opens up to this one. Returns false if there is none. */
+/* Fetches the files that continue a pattern of opens up to this one. Returns false if there is
+ * none. */
 bool stride_prefetch(struct zc_vfs *v, struct vfs_dir *d, const struct open_event *e);
 /* Counts a miss of an entry in its span, and fetches the span if that completes the count. */
 void span_note_miss(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
@@ -139,10 +140,11 @@ void span_note_owner(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 bool span_reads_own_files(const struct zc_vfs *v, const struct vfs_dir *d);
 /* Returns the key of a span's tally, which is the same on all nodes. */
 uint64_t span_key(const struct vfs_dir *d, enum span_type type, uint32_t first, uint32_t rows);
-/* Changes a tally, in the cluster if there is one. `done` may be NULL, and may run during the call. */
+/* Changes a tally, in the cluster if there is one. `done` may be NULL, and may run during the
+ * call. */
 void span_tally(struct zc_vfs *v, struct zc_tally_change change, zc_tally_fn *done, void *user);
-/* Reports the consumption of a large file to the cluster, and fetches what the job's other nodes have
- * made likely. */
+/* Reports the consumption of a large file to the cluster, and fetches what the job's other nodes
+ * have made likely. */
 void large_share(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* Returns true if d has at most one group, and counts as opened in its parent. */
 bool sample_counts_as_opened(struct vfs_dir *d);
@@ -153,10 +155,12 @@ void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss);
 /* Records that a file was needed which the prefetch of d had omitted. A job may read the labels of
  * all samples before their images, and a directory counts as opened only once. */
 void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d);
+/* Initializes zc_vfs.prefetch. */
+void prefetch_engine_init(struct zc_vfs *v);
 /* Returns false if the run was dropped. */
 bool prefetch_submit(struct zc_vfs *v, struct engine_run *run);
-/* Returns false if the run's directory is listed. Otherwise lists it, and after the first page calls
- * `resume` with a copy of the `size` bytes that begin with the run. */
+/* Returns false if the run's directory is listed. Otherwise lists it, and after the first page
+ * calls `resume` with a copy of the `size` bytes that begin with the run. */
 bool prefetch_after_listing(struct zc_vfs *v, const struct engine_run *run, size_t size,
                             void (*resume)(struct zc_vfs *v, struct engine_run *run));
 /* Lets the groups of the entries [from, to) be fetched again when their reader has advanced. */

@@ -9,8 +9,8 @@
  * the files that the job's nodes have consumed.
  *
  * A model's directory often has the same weights in a second format. If half of the consumed files
- * share one name apart from its digits, a file is therefore prefetched only if a consumed one has its
- * name. The same applies to extensions.
+ * share one name apart from its digits, a file is therefore prefetched only if a consumed one has
+ * its name. The same applies to extensions.
  *
  * The static functions that take a directory are called under vfs_dir.lock.
  */
@@ -83,7 +83,8 @@ static bool parts_admit(const struct name_parts *parts, uint64_t hash)
     return !parts->has_series || parts_count(parts, hash);
 }
 
-/* Returns the formats of the files `consumed` in group g, and of those consumed in the group before. */
+/* Returns the formats of the files `consumed` in group g, and of those consumed in the group
+ * before. */
 static struct formats formats_in_use(const struct vfs_dir *d, uint32_t g, uint32_t consumed)
 {
     struct formats in_use = {0};
@@ -100,8 +101,8 @@ static struct formats formats_in_use(const struct vfs_dir *d, uint32_t g, uint32
     return in_use;
 }
 
-/* Marks entry i as prefetched in its group's history and returns it in *run, unless it is small, was
- * used before, or has another format. */
+/* Marks entry i as prefetched in its group's history and returns it in *run, unless it is small,
+ * was used before, or has another format. */
 static bool large_take(const struct zc_vfs *v, struct vfs_dir *d, uint32_t i,
                        const struct formats *in_use, struct large_files *history,
                        struct engine_run *run)
@@ -118,8 +119,8 @@ static bool large_take(const struct zc_vfs *v, struct vfs_dir *d, uint32_t i,
     return true;
 }
 
-/* Adds other files of the group of entry `index` to the n runs, if the history calls for them. Returns
- * the new number of runs. */
+/* Adds other files of the group of entry `index` to the n runs, if the history calls for them.
+ * Returns the new number of runs. */
 static unsigned large_take_of_group(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
                                     struct large_files *history, struct engine_run *runs,
                                     unsigned n)

@@ -3,17 +3,31 @@
  * Directory prefetch: an application that has read some files of a directory will probably read the
  * rest.
  *
- * A directory's table is divided into groups of GROUP entries, in listing order.
- * This file passes each open to the rules for small files (small_files.c), large files
- * (large_files.c) and small directories (siblings.c). A job on several nodes spreads the opens of a
- * group over all of them, so spans.c adds up their misses, and stride.c follows one node's share of a
- * pass in listing order. download.c fetches the entries that the rules select.
+ * A directory's table is divided into groups of GROUP entries, in listing order. This file passes
+ * each open to the rules for small files (small_files.c), large files (large_files.c) and small
+ * directories (siblings.c). A job on several nodes spreads the opens of a group over all of them,
+ * so spans.c adds up their misses, and stride.c follows one node's share of a pass in listing
+ * order. download.c fetches the entries that the rules select.
  */
 #include "fs/vfs/prefetch/group.h"
 
 #include "data/fetch/cluster_prefetch.h"
 
 #include <string.h>
+
+void vfs_prefetch_init(struct zc_vfs *v)
+{
+    prefetch_engine_init(v);
+    zc_tallies_init(&v->tallies);
+    if (v->cfg.tally)
+        zc_fetch_on_miss(v->fetch, span_note_store_miss, v);
+}
+
+void vfs_prefetch_free(struct zc_vfs *v)
+{
+    engine_free(&v->prefetch);
+    zc_tallies_free(&v->tallies);
+}
 
 void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {

@@ -4,13 +4,14 @@
  * several nodes, and those of directories that are smaller than a group.
  *
  * The rule is that of small_files.c: a group is fetched when an eighth of its files, and at least
- * GROUP_FILES, have missed. Here the group is a *span* of up to 64 files, whose misses are counted in
- * a tally (base/tally.h). A cluster shares its tallies, and the node whose miss completes the count
- * fetches the span. The readers of a data set thus divide its prefetch without knowing each other.
- * That node clears the count, so if it is slow or has no space, further misses appoint another one.
+ * GROUP_FILES, have missed. Here the group is a *span* of up to 64 files, whose misses are counted
+ * in a tally (base/tally.h). A cluster shares its tallies, and the node whose miss completes the
+ * count fetches the span. The readers of a data set thus divide its prefetch without knowing each
+ * other. That node clears the count, so if it is slow or has no space, further misses appoint
+ * another one.
  *
- * A sampler may give each node the files that it owns, which then need not cross a second link. Such
- * a node fetches only its own files of a span, and leaves the count to the other nodes.
+ * A sampler may give each node the files that it owns, which then need not cross a second link.
+ * Such a node fetches only its own files of a span, and leaves the count to the other nodes.
  *
  * The span of a large directory is a group, and its last one includes the remaining entries. The
  * span of a small directory has one row of bits for each of several adjacent siblings.

@@ -4,8 +4,8 @@
  * the ranks of a distributed job do. A group has too few of its opens, or none.
  *
  * The files of adjacent directories at one depth count as one sequence. If the opens before a miss
- * have repeated a pattern with gaps, the files that continue the pattern are fetched, and no others.
- * Some of them are marked, and the open of a marked file continues the prefetch.
+ * have repeated a pattern with gaps, the files that continue the pattern are fetched, and no
+ * others. Some of them are marked, and the open of a marked file continues the prefetch.
  */
 #include "fs/vfs/prefetch/group.h"
 
@@ -107,8 +107,8 @@ static void history_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, st
     }
 }
 
-/* Returns the shortest period with gaps that the history has repeated, or 0. The latest period is not
- * compared, because other ranks of this node may not have finished it. */
+/* Returns the shortest period with gaps that the history has repeated, or 0. The latest period is
+ * not compared, because other ranks of this node may not have finished it. */
 static uint32_t history_period(const struct history *h)
 {
     for (size_t period = 2; (GROUP_FILES - 1) * period < h->n; period++) {
