@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The PyTorch job of tests/bench/grid, which runs this file with the place of each rank's data: a directory or an S3 URL.
+"""The PyTorch job of tests/bench/grid, whose arguments are the place of each rank's data: a directory or an S3 URL.
 
 The ranks form a process group, read one shuffled epoch with DistributedSampler and DataLoader, and all-reduce after
 each batch. The output is the seconds of the epoch, and the sum of the samples' checksums."""
@@ -59,4 +59,5 @@ if __name__ == "__main__":
     os.environ["GLOO_SOCKET_IFNAME"] = "lo"
     torch.set_num_threads(1)
     with tempfile.TemporaryDirectory() as directory:
-        torch.multiprocessing.start_processes(run_rank, (sys.argv[1:], directory), len(sys.argv) - 1, start_method="fork")
+        given = sys.argv[1:]
+        torch.multiprocessing.start_processes(run_rank, (given, directory), len(given), start_method="fork")

@@ -47,8 +47,8 @@ class Cell:
 
     def sizes(self) -> dict[str, int]:
         rng, sigma = random.Random(str(self)), SIZE_SIGMA if self.varied else 0
-        return {f"data/{i // self.folder:05}/{i:06}.jpg": min(math.ceil(FILE_BYTES * rng.lognormvariate(0, sigma)), CHUNK)
-                for i in range(self.files)}
+        keys = (f"data/{i // self.folder:05}/{i:06}.jpg" for i in range(self.files))
+        return {key: min(math.ceil(FILE_BYTES * rng.lognormvariate(0, sigma)), CHUNK) for key in keys}
 
     def __str__(self) -> str:
         return (f"{self.readers} of {self.nodes} nodes, directories of {self.folder:,} files, "

@@ -101,8 +101,9 @@ def test_readers_without_a_share_prefetch_into_the_cache_nodes(site):
     assert costs.misses <= 0.2 and costs.store <= 1.01, costs
 
 
-def test_an_epoch_that_lists_nothing_is_prefetched(site):
-    keys = fill(site, data_set(1920, 20))
+@pytest.mark.parametrize("folder", [20, 3600])
+def test_an_epoch_that_lists_nothing_is_prefetched(site, folder):
+    keys = fill(site, data_set(3600, folder))
     costs = site.run(site.start(6), divide(keys, 6), lists=False)
     assert costs.misses <= 0.25 and costs.store <= 1.01, costs
 
