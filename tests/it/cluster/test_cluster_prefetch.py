@@ -94,6 +94,15 @@ def test_a_shuffled_epoch_misses_a_fifth_at_most(site, nodes, readers, folder, o
     assert costs.misses <= 0.2 and costs.store <= 1.01 and costs.between <= 1.05, costs
 
 
+def test_prefetch_replaces_the_last_jobs_data(site):
+    old, keys = fill(site, data_set(640, 640, 256 << 10, "old")), fill(site, data_set(1280, 320))
+    mounts = site.start(4, "--cache-size", "32MiB", "--abandon-after", "1")
+    site.run(mounts, divide(old, 4), workers=40)
+    let_timers_run(4)  # the period, and the intervals at which a daemon checks the time
+    costs = site.run(mounts, divide(keys, 4))
+    assert costs.misses <= 0.2 and costs.store <= 1.05, costs
+
+
 def test_readers_without_a_share_prefetch_into_the_cache_nodes(site):
     keys = fill(site, data_set(1600, 400))
     site.start(2)
