@@ -138,6 +138,7 @@ unit_tests = [
   ['fs/vfs', 'vfs_invariants', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_kept', ['cachetest.c', 'vfstest.c', '../../sanitizers/invariants.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_names', ['cachetest.c', 'vfstest.c', '../../sanitizers/invariants.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
+  ['fs/vfs', 'vfs_bookmark', ['cachetest.c', 'vfstest.c', '../../sanitizers/invariants.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_open', ['cachetest.c', 'vfstest.c', '../../sanitizers/invariants.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_key_ranges', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_order', ['cachetest.c', 'vfstest.c', '../../sanitizers/invariants.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],

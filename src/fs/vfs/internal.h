@@ -212,6 +212,8 @@ struct vfs_dir {
     uint32_t example; /* 1 + the index of the subdirectory that prefetch imitates; 0: none */
     struct prefetch_feedback feedback;
 
+    struct vfs_bookmark *bookmark; /* where the last listing has stopped early, or NULL */
+
     /* The greatest age and earliest origin of the current listing's cached pages; 0: none. */
     int64_t list_age_ns, list_oldest_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */

@@ -4,6 +4,7 @@
 
 #include "base/buf.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 
 #include <errno.h>
 #include <string.h>
@@ -46,6 +47,7 @@ static void dir_free(struct zc_vfs *v, struct vfs_dir *d)
 {
     atomic_fetch_sub(&v->entries, d->n);
     atomic_fetch_sub(&v->dirs_live, 1);
+    vfs_bookmark_drop(d);
     vfs_table_free(d);
     free(d->groups);
     free(d->feedback.order);

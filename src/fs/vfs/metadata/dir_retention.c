@@ -12,6 +12,7 @@
 
 #include "base/text.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/times/dir_mtime.h"
 
@@ -77,6 +78,7 @@ void vfs_dir_confirm_ancestors(struct zc_vfs *v, struct vfs_dir *d)
         struct vfs_dir *parent = v->dirs[d->parent];
         pthread_mutex_lock(&parent->lock);
         struct vfs_entry *e = &parent->entries[d->parent_index];
+        vfs_bookmark_drop(parent);
         if (parent->listing && !(e->flags & VFS_GONE))
             e->flags |= VFS_SEEN;
         if (parent->lookups_in_flight && !(e->flags & VFS_GONE))

@@ -11,6 +11,7 @@
 
 #include "backend/change_times.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/times/dir_mtime.h"
 
@@ -56,6 +57,7 @@ static void invalidate_listing(struct vfs_dir *d)
     zc_assert_locked(&d->lock);
     d->listed_s = 0;
     d->torn = d->torn || d->listing;
+    vfs_bookmark_drop(d);
 }
 
 /* Invalidates an entry, and returns true if the kernel's entry must be invalidated too. A staged

@@ -5,7 +5,7 @@
  * come by, and sent off when the directory turns out big. Readers of a directory follow the pages
  * of a store that lists in order (readdir_order.c). A listing that was for lookups only, or whose readers
  * have closed the directory, ends there; what it brought is believed as names are that were asked
- * for alone.
+ * for alone. It leaves a bookmark, at which later lookups continue it (bookmark.c).
  *
  * When the store cannot be reached, a listing that is too old is better than none: its files are
  * pinned to versions, so what is read of them is right or ESTALE. All that is known of the source
@@ -37,10 +37,12 @@ struct listing {
     struct zc_vfs *v;
     struct vfs_dir *d; /* pinned */
     char *token;
-    bool again;    /* the directory has been listed before */
-    uint32_t come; /* entries so far */
-    uint32_t most; /* of them, when nobody wants all */
-    uint32_t pages;
+    bool again;       /* the directory has been listed before */
+    uint32_t come;    /* entries so far */
+    uint32_t most;    /* of them, when nobody wants all */
+    uint32_t pages;   /* since it began or was continued */
+    bool continued;   /* its first pages are from before a bookmark */
+    int64_t began_ns; /* see struct vfs_list_position */
     struct zc_paging paging;
     struct vfs_ranges *ranges; /* supplies the further pages of a large directory, or NULL */
 };
@@ -62,7 +64,7 @@ static void listing_free(struct listing *l)
 
 /* "a" may be a directory as well, which comes after "a-1" and "a.b" and hides the file: what the
    listing that ends at `last` cannot tell is asked for alone. Under d->lock. */
-static void listing_forget_doubtful(struct zc_vfs *v, struct vfs_dir *d, const char *last)
+static void listing_expire_doubtful(struct vfs_dir *d, const char *last)
 {
     char name[256];
     size_t n = strnlen(last, sizeof(name) - 1);
@@ -74,10 +76,7 @@ static void listing_forget_doubtful(struct zc_vfs *v, struct vfs_dir *d, const c
         uint32_t i = vfs_dir_find(d, name);
         if (i == UINT32_MAX || d->entries[i].flags & VFS_DIR || vfs_entry_is_staged(&d->entries[i]))
             continue;
-        if (d->state == VFS_LISTED) /* then its time is over, and who has it open still sees it */
-            d->entries[i].checked_s = 1;
-        else
-            vfs_dir_forget(v, d, i);
+        d->entries[i].checked_s = 0; /* it stays, because no later page returns it again */
     }
 }
 
@@ -100,10 +99,10 @@ static bool listing_leave(struct listing *l, const char *last)
     bool read = d->partial_order && d->partial_order->refs > 1;
     bool leave = l->come > l->most && !d->wanted && !read && zc_list_empty(&d->waiters);
     if (leave) {
-        vfs_order_unref(zc_steal_ptr(&d->partial_order));
-        listing_forget_doubtful(l->v, d, last);
+        struct vfs_list_position at = {l->token, l->come, l->began_ns};
+        listing_expire_doubtful(d, last);
+        vfs_bookmark_set(d, l->req.path, &at);
         vfs_list_finish(d);
-        vfs_dir_clear_seen(d);
     }
     pthread_mutex_unlock(&d->lock);
     if (leave)
@@ -248,7 +247,7 @@ static void listing_ask(struct vfs_name_lock *h)
         zc_backend_submit(l->d->src->cfg.be, &l->req);
 }
 
-/* It was renamed meanwhile. Those who read the names that came so far go on behind them. */
+/* Starts again from the first page. Those who read the names that came so far go on behind them. */
 static void listing_again(struct listing *l)
 {
     struct vfs_dir *d = l->d;
@@ -259,6 +258,7 @@ static void listing_again(struct listing *l)
     free(zc_steal_ptr(&l->token));
     l->req.token = NULL;
     l->come = l->pages = 0;
+    l->continued = false;
     l->paging = (struct zc_paging){0};
     vfs_ranges_close(zc_steal_ptr(&l->ranges));
     listing_ask(&l->hold);
@@ -269,8 +269,12 @@ static void listing_next(struct listing *l, bool in_order)
 {
     struct zc_vfs_source *src = l->d->src;
     if (++l->pages >= LISTING_SEQUENTIAL_PAGES && l->come > VFS_BIG_DIR && !l->ranges && in_order &&
-        src->cfg.be->traits.trees)
+        src->cfg.be->traits.trees) {
         l->ranges = vfs_ranges_new(l->v, src, l->req.path, l->token);
+        /* The ranges read ahead as far as the directory cache holds, and a stop would discard that. */
+        if (l->come <= l->most)
+            l->most = (uint32_t)ZC_MIN(ZC_MAX((uint64_t)l->most, l->v->keep), (uint64_t)UINT32_MAX);
+    }
     if (l->ranges)
         vfs_ranges_next(l->ranges, &l->req);
     else
@@ -295,7 +299,9 @@ static void listing_page(struct zc_req *req, int err)
     struct zc_list ready = ZC_LIST_INIT(ready), alone = ZC_LIST_INIT(alone);
     const char *last = "", *next_token = req->result.next_token;
 
-    if (err != -ECANCELED && vfs_response_is_obsolete(v, d, req->path)) {
+    /* The store may refuse a token that has waited in a bookmark. */
+    bool refused = err < 0 && l->continued && l->pages == 0;
+    if (err != -ECANCELED && (refused || vfs_response_is_obsolete(v, d, req->path))) {
         listing_again(l);
         return;
     }
@@ -308,6 +314,10 @@ static void listing_page(struct zc_req *req, int err)
     if (!l->token)
         d->marker_ns = req->result.attr.mtime_ns;
     vfs_list_note_page(d, req->result.listed_ns);
+    if (req->result.listed_ns)
+        l->began_ns = ZC_MIN(l->began_ns, req->result.listed_ns - v->start_ns);
+    if (l->continued) /* the whole listing is only as fresh as its oldest page */
+        d->list_age_ns = zc_now_ns() - v->start_ns - l->began_ns;
     err = listing_merge(l, req->result.entries, req->result.n, &last);
     l->come += (uint32_t)req->result.n;
     if (err == 0 && next_token)
@@ -322,8 +332,6 @@ static void listing_page(struct zc_req *req, int err)
         listing_end(l, err);
         return;
     }
-    if (listing_leave(l, last))
-        return;
     char *token = strdup(next_token);
     if (!token || atomic_load(&v->ending)) {
         int r = token ? -ESHUTDOWN : -ENOMEM;
@@ -334,30 +342,40 @@ static void listing_page(struct zc_req *req, int err)
     free(l->token);
     l->token = token;
     l->req.token = token;
+    if (listing_leave(l, last))
+        return;
     if (l->again) /* there may be hundreds of pages */
         l->req.deadline_ns = vfs_revalidate_deadline(d->src);
     listing_next(l, in_order);
 }
 
-void vfs_list_single(struct zc_vfs *v, struct vfs_dir *d, uint32_t most)
+void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
+                       struct vfs_list_position at)
 {
     struct listing *l = malloc(sizeof(*l));
     if (l) /* before a cancel can come */
-        *l = (struct listing){
-            .req = {.op = ZC_OP_LIST, .prio = ZC_PRIO_DEMAND, .done = listing_page},
-            .v = v,
-            .d = d,
-            .most = most};
+        *l = (struct listing){.req = {.op = ZC_OP_LIST,
+                                      .prio = ZC_PRIO_DEMAND,
+                                      .token = at.token,
+                                      .done = listing_page},
+                              .v = v,
+                              .d = d,
+                              .token = at.token,
+                              .come = at.entries,
+                              .most = most,
+                              .continued = at.token != NULL,
+                              .began_ns = at.began_ns};
     int r = l ? vfs_op_begin(v, &l->op, d->src, &l->req) : -ENOMEM;
     if (r < 0) {
         free(l);
+        free(at.token);
         vfs_list_end(v, d, vfs_dir_removed(d) ? -ECANCELED : r, "");
         return;
     }
     vfs_dir_pin(d);
     pthread_mutex_lock(&d->lock);
     l->again = d->state == VFS_LISTED;
-    if (atomic_load(&d->src->in_order) && (d->partial_order = vfs_order_new()))
+    if (!l->continued && atomic_load(&d->src->in_order) && (d->partial_order = vfs_order_new()))
         d->partial_order->growing = true;
     pthread_mutex_unlock(&d->lock);
     l->req.max_age_ns = vfs_list_max_age_ns(d->src);
@@ -365,4 +383,10 @@ void vfs_list_single(struct zc_vfs *v, struct vfs_dir *d, uint32_t most)
     zc_stat_count(&v->stats.listings, 1);
     zc_stat_count(&d->src->stats.listings, 1);
     listing_ask(&l->hold);
+}
+
+void vfs_list_single(struct zc_vfs *v, struct vfs_dir *d, uint32_t most)
+{
+    vfs_list_continue(v, d, most,
+                      (struct vfs_list_position){.began_ns = zc_now_ns() - v->start_ns});
 }

@@ -4,6 +4,7 @@
 #define ZC_VFS_LISTING_H
 
 #include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 
 /* A directory with more entries than this is large. A lookup does not wait for its listing, but
  * queries the single name. A listing that only lookups need stops at this size, or at twice the
@@ -33,10 +34,15 @@ struct vfs_wait {
 /* Queues w for the directory's listing, and starts a listing if none is in progress. w may be NULL.
  * Takes d->lock. */
 void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w);
+/* Like vfs_list without a waiter, but continues at the directory's bookmark if possible. */
+void vfs_list_more(struct zc_vfs *v, struct vfs_dir *d);
 
 /* listing.c: these functions require that d->listing is set. */
 /* Lists this one directory. If only lookups need the listing, it stops after `most` entries. */
 void vfs_list_single(struct zc_vfs *v, struct vfs_dir *d, uint32_t most);
+/* Likewise, from a position that vfs_bookmark_take has returned. Takes over at.token. */
+void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
+                       struct vfs_list_position at);
 /* Ends the listing, either after all its names are merged, or with an error and its message ("" if
  * there is none). */
 void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why);

@@ -7,7 +7,7 @@
  * of a listing. The second lookup lists the directory, and so does the first one after a listing
  * has expired. In a directory that is known to be large, or that turns out to be large during its
  * listing, lookups always query single names. Once those have cost about as much as a listing, a
- * background listing is started for later lookups.
+ * background listing is started or continued for later lookups.
  */
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/invariants.h"
@@ -168,6 +168,7 @@ static int lookup_merge(struct lookup *l, int err, bool old, struct zc_node *nod
     if ((err = vfs_dir_merge(v, d, l->name, &l->stat.result.attr, &i)) < 0)
         return err;
     d->looked_up_ns = zc_now_ns();
+    vfs_bookmark_confirm(d, i);
     if (!d->listing)
         d->entries[i].flags &= (uint8_t)~VFS_SEEN;
     if (old)
@@ -312,7 +313,7 @@ static void lookup_start(void *user)
         way = lookup_strategy(v, d);
     pthread_mutex_unlock(&d->lock);
     if (way == LOOKUP_BOTH)
-        vfs_list(v, d, NULL);
+        vfs_list_more(v, d);
     if (staged)
         lookup_reply(l, 0, &node);
     else if (way == LOOKUP_LIST)

@@ -24,6 +24,7 @@
 #include "base/log.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/contradiction.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
@@ -128,6 +129,7 @@ static struct vfs_dir *tree_claim(struct zc_vfs *v, struct vfs_dir *parent, uint
                vfs_listing_is_outdated(v, d, contradiction);
     bool free = stays && !d->listing && due && d->live <= VFS_SHORT_DIR && (which & known) != 0;
     if (free) {
+        vfs_bookmark_drop(d);
         d->listing = true;
         d->list_log_position = vfs_changes_now(d);
         d->contradiction.before_listing = atomic_load(&v->contradictions);

@@ -87,6 +87,11 @@ static void store_answer(struct store *s, struct zc_req *req)
 static void store_submit(struct zc_backend *be, struct zc_req *req)
 {
     struct store *s = zc_container_of(be, struct store, be);
+    if (req->op == ZC_OP_STAT) {
+        req->result.attr = (struct zc_attr){.kind = ZC_KIND_FILE, .version = "v"};
+        req->done(req, 0);
+        return;
+    }
     assert_int_equal(req->op, ZC_OP_LIST);
     assert_null(req->from); /* a listing without a delimiter */
     assert_true(s->be.traits.trees || !req->after);
@@ -186,7 +191,8 @@ static void store_mount(struct store *s, struct vt_answer *opened)
     cfg.identity = s->be.url;
     vt_new(&s->w);
     assert_int_equal(zc_vfs_source_add(s->w.v, &cfg, &source, NULL), 0);
-    zc_vfs_opendir(s->w.v, ZC_NODE_ROOT, vt_on_opendir, opened);
+    if (opened)
+        zc_vfs_opendir(s->w.v, ZC_NODE_ROOT, vt_on_opendir, opened);
 }
 
 static void store_free(struct store *s)
@@ -318,6 +324,34 @@ static void an_error_or_a_closed_directory_ends_all_ranges(void **state)
     }
 }
 
+/* Each lookup waits until the listing has stopped, so that it stops as often as possible. */
+static void lookups_cost_about_the_requests_of_one_pass(void **state)
+{
+    static const size_t sizes[] = {6000, 64000, 118000, 300000};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(sizes); i++) {
+        struct store s;
+        struct vt_answer opened = VT_ANSWER;
+        store_init(&s, hashed, sizes[i], 1000, QUIRK_NONE);
+        store_mount(&s, &opened);
+        assert_lists_all(&s, &opened);
+        unsigned one_pass = s.requests;
+        vt_free(&s.w);
+        s.requests = 0;
+        store_mount(&s, NULL);
+        for (size_t k = s.n - 1; s.w.v->root->state != VFS_LISTED; k--) {
+            struct vt_answer looked = VT_ANSWER;
+            zc_vfs_lookup(s.w.v, ZC_NODE_ROOT, s.keys[k], vt_on_lookup, &looked);
+            while (store_round(&s)) {
+            }
+            assert_int_equal(vt_answer_get(&looked), 0);
+        }
+        print_message("%zu names: %u requests, %u in one pass\n", s.n, s.requests, one_pass);
+        assert_in_range(s.requests, s.n / s.page, one_pass * 13 / 10);
+        assert_int_equal(s.w.v->root->live, s.n);
+        store_free(&s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -326,6 +360,7 @@ int main(void)
         cmocka_unit_test(a_small_directory_cache_bounds_the_buffer),
         cmocka_unit_test(small_directories_and_unordered_stores_list_sequentially),
         cmocka_unit_test(an_error_or_a_closed_directory_ends_all_ranges),
+        cmocka_unit_test(lookups_cost_about_the_requests_of_one_pass),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

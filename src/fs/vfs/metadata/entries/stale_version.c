@@ -2,6 +2,7 @@
 /* Handling of stale entries: a read or write has found that the store no longer has an entry's
  * version. */
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
 
 #include "base/log.h"
@@ -30,6 +31,7 @@ void zc_vfs_stale(struct zc_vfs *v, uint64_t node)
         e->flags |= VFS_STALE;
         /* The listing that returned this version is out of date, so invalidate it too. */
         vfs_list_require_new(d);
+        vfs_bookmark_drop(d);
         if (d->listing) {
             d->torn = true;
         } else {

@@ -10,6 +10,7 @@
  * Nothing is logged while no request is in flight.
  */
 #include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
 
 #include <string.h>
@@ -45,6 +46,7 @@ static struct vfs_changes *changes_grow(struct vfs_changes *c)
 static void change_add(struct vfs_dir *d, uint64_t hash, bool elsewhere)
 {
     zc_assert_locked(&d->lock);
+    vfs_bookmark_drop(d);
     if (!d->listing && !d->lookups_in_flight)
         return;
     if (!d->changes || d->changes->n == d->changes->cap) {
@@ -75,6 +77,7 @@ void vfs_dir_mark_incomplete(struct vfs_dir *d)
     zc_assert_locked(&d->lock);
     d->state = VFS_UNLISTED;
     d->torn = d->torn || d->listing;
+    vfs_bookmark_drop(d);
 }
 
 uint32_t vfs_changes_now(const struct vfs_dir *d)

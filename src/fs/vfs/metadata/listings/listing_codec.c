@@ -9,6 +9,7 @@
  * last page was truncated by a crash and is not used. An unknown mode, uid or gid is ffffffff.
  */
 #include "base/buf.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 #include "fs/vfs/metadata/entries/entries.h"
 
@@ -159,6 +160,7 @@ void vfs_pages_end(struct vfs_pages *r, bool good, uint32_t listed_s)
     zc_assert_locked(&r->d->lock);
     struct zc_vfs *v = r->v;
     struct vfs_dir *d = r->d;
+    vfs_bookmark_drop(d);
     if (good) {
         vfs_dir_sweep(v, d);
         vfs_dir_shrink(d);

@@ -3,6 +3,7 @@
  * listing shared with sibling directories, or a request for this directory alone. */
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/contradiction.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
@@ -22,6 +23,12 @@ static bool list_is_cached(struct zc_vfs *v, struct vfs_dir *d, const struct vfs
     if (w->name)
         return vfs_dir_can_answer(v, d, w->name);
     return vfs_dir_fresh(v, d) && !vfs_listing_is_outdated(v, d, w->contradiction);
+}
+
+/* Returns the number of entries after which a listing without waiters stops. */
+static uint32_t list_background_limit(const struct vfs_dir *d)
+{
+    return ZC_MAX(VFS_BIG_DIR, 2 * d->live);
 }
 
 void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
@@ -54,9 +61,10 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
     if (w)
         zc_list_push_back(&d->waiters, &w->link);
     bool start = !d->listing;
-    uint32_t most = w ? VFS_BIG_DIR : ZC_MAX(VFS_BIG_DIR, 2 * d->live);
+    uint32_t most = w ? VFS_BIG_DIR : list_background_limit(d);
     d->wanted = (w && !w->name && !w->first) || (d->listing && d->wanted);
     if (start) {
+        vfs_bookmark_drop(d);
         d->torn = false;
         d->list_log_position = vfs_changes_now(d);
         d->contradiction.before_listing = atomic_load(&v->contradictions);
@@ -65,4 +73,22 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
     pthread_mutex_unlock(&d->lock);
     if (start && !vfs_tree_list(v, d, w && w->tree))
         vfs_list_single(v, d, most);
+}
+
+void vfs_list_more(struct zc_vfs *v, struct vfs_dir *d)
+{
+    struct vfs_list_position at;
+    pthread_mutex_lock(&d->lock);
+    uint32_t most = list_background_limit(d);
+    bool continues = vfs_bookmark_take(v, d, &at);
+    if (continues) {
+        d->listing = true;
+        d->wanted = false;
+        d->list_log_position = vfs_changes_now(d);
+    }
+    pthread_mutex_unlock(&d->lock);
+    if (continues)
+        vfs_list_continue(v, d, most, at);
+    else
+        vfs_list(v, d, NULL);
 }
