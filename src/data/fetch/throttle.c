@@ -5,12 +5,14 @@
 #include "base/lock.h"
 #include "data/fetch/internal.h"
 
-#define THROTTLE_MEMORY 32.0        /* downloads that a sample represents */
+#define THROTTLE_MEMORY 32.0        /* downloads that a sample represents, at least */
 #define THROTTLE_ALONE 0.25         /* so few prefetches for each read count as none */
 #define THROTTLE_SLOWDOWN (1 / 3.0) /* the share of a full link's slowdown that is evidence */
-#define THROTTLE_MARGIN 4.0         /* further delay that may be chance, in mean downloads */
-#define THROTTLE_EXPIRY 20.0 /* reads that evidence lasts, for each download then in flight */
-#define THROTTLE_LEAST 4.0   /* the lowest limit on concurrent prefetches */
+#define THROTTLE_MARGIN 2.0         /* a further delay of so many downloads may be chance */
+#define THROTTLE_LEAST 4.0          /* the lowest limit on concurrent prefetches */
+/* Evidence lasts for so many reads per prefetch that it took, which bounds the cost of new evidence. */
+#define THROTTLE_LIFETIME 12U
+#define THROTTLE_LIFETIME_MAX 768U
 
 void fetch_throttle_init(struct fetch_throttle *t)
 {
@@ -68,11 +70,9 @@ static void throttle_record(struct fetch_throttle *t, const struct throttle_down
     s->body_ns = kept * s->body_ns + (double)(t->changed_ns - d->first_byte_ns);
     s->load.reads = kept * s->load.reads + reads;
     s->load.prefetches = kept * s->load.prefetches + prefetches;
-    t->age = is_alone ? t->age + 1 : 0;
-    if (t->beside.downloads > 0 && t->age > THROTTLE_EXPIRY * throttle_in_flight(&t->beside))
+    if (is_alone && (t->lifetime == 0 || --t->lifetime == 0))
         t->beside = (struct throttle_sample){0};
-    if (throttle_link_is_full(t))
-        t->completed = 0;
+    t->growth = throttle_link_is_full(t) ? 0 : t->growth + !is_alone;
 }
 
 /* Changes the number of downloads in flight of d's kind. */
@@ -104,10 +104,14 @@ static void throttle_finish(struct fetch_throttle *t, struct throttle_download *
     d->awaited = 0;
     pthread_mutex_lock(&t->lock);
     throttle_count(t, d, -1, now_ns);
-    if (complete && d->prefetch)
-        t->completed++;
-    else if (complete && now_ns > d->began_ns)
+    if (complete && d->prefetch) {
+        if (t->load.reads == 0)
+            t->growth++;
+        else
+            t->lifetime = ZC_MIN(t->lifetime + THROTTLE_LIFETIME, THROTTLE_LIFETIME_MAX);
+    } else if (complete && now_ns > d->began_ns) {
         throttle_record(t, d);
+    }
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -134,7 +138,7 @@ bool fetch_throttle_admits(struct fetch_throttle *t)
     bool full = throttle_link_is_full(t);
     double first = full ? 0 : throttle_known_capacity(&t->alone);
     bool admits = !(full && t->load.reads > 0) &&
-                  t->load.prefetches < ZC_MAX(first, THROTTLE_LEAST) + t->completed;
+                  t->load.prefetches < ZC_MAX(first, THROTTLE_LEAST) + t->growth;
     pthread_mutex_unlock(&t->lock);
     return admits;
 }

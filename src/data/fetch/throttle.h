@@ -48,8 +48,8 @@ struct fetch_throttle {
     struct throttle_load load, integral; /* the second is over the time until changed_ns */
     int64_t changed_ns;
     struct throttle_sample alone, beside;
-    double age;       /* of `beside`, in downloads of readers */
-    double completed; /* prefetches since the link last counted as full */
+    unsigned lifetime; /* of `beside`: the downloads that readers may still make alone */
+    double growth;     /* of the limit, since the link last counted as full */
 };
 
 void fetch_throttle_init(struct fetch_throttle *t);
