@@ -69,3 +69,7 @@ if get_option('b_sanitize') == 'none'
 endif
 test('sim-writes-random', sim_writes, args: ['random', get_option('b_sanitize') == 'none' ? '5000' : '500', '1'],
   suite: 'sim', timeout: 900)
+
+sim_throttle = executable('sim_throttle', 'throttle.c', include_directories: inc,
+  dependencies: [fetch_dep, math_dep])
+test('sim-throttle', sim_throttle, suite: 'sim', timeout: 300)

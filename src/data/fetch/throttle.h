@@ -10,8 +10,8 @@
  * and at the latest when the evidence expires.
  *
  * Prefetch cannot be recalled, so it starts with as many downloads as the link has been seen to
- * carry while one response is awaited. For a distant store, that is no restriction. Each completed
- * prefetch allows one more.
+ * carry while one response is awaited. For a distant store, that is no restriction. Each download of
+ * a reader that yields no evidence allows one more, and so does each prefetch while no reader waits.
  *
  * Threads: any, but one at a time for each download. The lock is a leaf lock.
  */
