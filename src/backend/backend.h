@@ -39,6 +39,7 @@
 #include "base/base.h"
 #include "base/error.h"
 #include "base/progress.h"
+#include "base/silence.h"
 #include "base/stat.h"
 
 #include <errno.h>
@@ -391,7 +392,8 @@ struct zc_req {
     enum zc_prio prio;
     int64_t deadline_ns; /* by zc_now_ns(); 0: no deadline */
     /* The request fails with -ETIMEDOUT if no byte arrives for this long. While it is queued, bytes
-       of any other request count as progress. 0: the source's default. */
+       of any other request count as progress, and in the server's queue, the answers to those ahead
+       of it. 0: the source's default. */
     int64_t stall_ns;
     /* LIST: a page of up to this age from the cluster's cache is acceptable, even if it exceeds
        `max`. 0: only the store may answer. */
@@ -483,6 +485,7 @@ struct zc_req {
     struct zc_about *about;         /* GET, PUT; may be NULL */
     struct zc_latest *latest;       /* PUT, APPEND; may be NULL */
 
+    bool after_timeout;    /* an earlier attempt has timed out; set by retry.c */
     bool health_check;     /* LIST: the result is unused, and the request must reach the store */
     bool extends_manifest; /* LIST: the request has no result; see manifest.h */
     struct zc_locator *locator; /* GET; may be NULL */
@@ -507,6 +510,7 @@ struct zc_req {
     /* After a failed PUT, FINISH, REMOVE or RENAME: the outcome is unknown. The store may have
        carried out the request, or (if it keeps marks) may still do so. */
     bool lost;
+    struct zc_silence silence; /* how long the store has kept the last attempt waiting */
 
     /* ---- state ---- */
     _Atomic int64_t begun_ns; /* start of the stall timeout by zc_now_ns(); set by limit.c */
@@ -616,6 +620,8 @@ struct zc_backend {
        it. NULL if the store has no commits. */
     const char *commit;
     const _Atomic int64_t *paused_until_ns; /* see zc_backend_paused_until; may be NULL */
+    /* The number of listing requests that the store answers in time (layers/overload.h). NULL: any. */
+    const _Atomic unsigned *list_window;
     struct zc_manifest *manifest;           /* see manifest.h; may be NULL */
     struct zc_traits traits;
     uint64_t cut; /* GETs are best split at multiples of this offset; 0: no preference */

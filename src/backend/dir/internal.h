@@ -45,6 +45,8 @@ struct dir_worker {
     struct dir_job *job;      /* the current job; dir_src.lock covers it */
     bool ended;               /* the thread has exited; dir_src.lock covers it */
     _Atomic int64_t moved_ns; /* when the worker last made progress */
+    int64_t began_ns;         /* when it took the current job */
+    int64_t silence_ns;       /* the longest time without progress since then */
     char *block;              /* DIR_BLOCK bytes */
     struct zc_entry *page;    /* DIR_PAGE_MAX entries */
     struct zc_buf names;      /* names and versions of the page */
@@ -154,7 +156,9 @@ bool dir_temp_clear(struct dir_src *src, const char *path);
 /* Notes that the worker has made progress, so that its request does not count as stalled. */
 static inline void dir_moved(struct dir_worker *w)
 {
-    atomic_store_explicit(&w->moved_ns, zc_now_ns(), memory_order_relaxed);
+    int64_t now = zc_now_ns();
+    int64_t before = atomic_exchange_explicit(&w->moved_ns, now, memory_order_relaxed);
+    w->silence_ns = ZC_MAX(w->silence_ns, now - ZC_MAX(before, w->began_ns));
 }
 
 /* Allocates a source with its thread pool. The caller sets its path, URL and operations. */

@@ -28,6 +28,7 @@
 struct dir_job {
     struct zc_list link; /* in a queue, or empty */
     struct dir_src *src;
+    struct dir_worker *worker;
     int64_t since_ns;     /* submission */
     struct zc_req *outer; /* under the lock; NULL: it is its caller's again */
     bool busy;            /* under the lock: a worker is in the caller's data() */
@@ -85,6 +86,8 @@ static void job_done(struct zc_req *in, int err)
         outer->err = in->err;
     else
         outer->result = in->result;
+    dir_moved(job->worker);
+    zc_silence_note(&outer->silence, job->worker->silence_ns, in->stall_ns);
     pool_count_end(job->src, err);
     outer->done(outer, err);
 }
@@ -182,6 +185,7 @@ static void keeper_end(struct dir_src *src, struct dir_job *job, int err)
     zc_error_set(&outer->err, err, "%s%s%s: %s", src->path, *path ? "/" : "", path,
                  err == -ECANCELED ? "cancelled" : "the file system does not answer");
     bool queued = !zc_list_empty(&job->link); /* no worker has it */
+    outer->silence.timed_out = err == -ETIMEDOUT && dir_stop(outer) == 0;
     if (queued) {
         zc_list_del(&job->link);
         src->queued--;
@@ -288,6 +292,9 @@ static void *worker_thread(void *arg)
         src->sending += sends;
         src->background += background;
         w->job = job;
+        w->began_ns = zc_now_ns();
+        w->silence_ns = 0;
+        job->worker = w;
         pthread_mutex_unlock(&src->lock);
         src->run(w, &job->in);
         job_close(job);

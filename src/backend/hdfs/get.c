@@ -422,6 +422,7 @@ static void get_done(struct zc_http *http, int err)
     struct get *g = http->user;
     struct hdfs_fault fault;
     hdfs_op_ended(&g->op);
+    atomic_fetch_sub(&g->op.node.dn->reads, 1);
     if (g->theirs || err == -ECANCELED || err == -ENOMEM) {
         get_finish(g, g->theirs ? g->theirs : err);
     } else if (err < 0) {
@@ -484,7 +485,10 @@ static void get_from(struct get *g)
             .user = g,
         };
         atomic_fetch_add_explicit(&h->stats.gets, 1, memory_order_relaxed);
+        atomic_fetch_add(&g->op.node.dn->reads, 1);
         r = hdfs_op_start(&g->op, &g->op.node.http);
+        if (r < 0)
+            atomic_fetch_sub(&g->op.node.dn->reads, 1);
     }
     if (r < 0)
         get_finish(g, r);

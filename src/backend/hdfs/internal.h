@@ -119,6 +119,7 @@ struct hdfs_dn {
     char *authority; /* "host:port" */
     _Atomic int64_t bad_until_ns;
     atomic_uint fails;   /* consecutive failures */
+    atomic_uint reads;   /* this source's reads in flight */
     atomic_bool unknown; /* its host name does not resolve on this machine */
 };
 
@@ -139,8 +140,9 @@ void hdfs_node_bad(struct hdfs_dn *dn);
 bool hdfs_node_is_bad(const struct hdfs_dn *dn);
 /* Adds a DataNode that has served a read to the choices of hdfs_nodes_pick_recent. */
 void hdfs_nodes_add_recent(struct hdfs_nodes *n, struct hdfs_dn *dn);
-/* Picks one of the recently used DataNodes in turn. Returns NULL if that one has failed, and
- * periodically, so that the caller asks the NameNode and the load spreads to further DataNodes. */
+/* Picks one of the recently used DataNodes in turn, or another one that has far fewer reads in flight.
+ * Returns NULL if the one in turn has failed, and periodically, so that the caller asks the NameNode
+ * and the load spreads to further DataNodes. */
 struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n);
 /* Computes the window around `off`: the range of a file whose block locations are requested
  * together. */
@@ -152,8 +154,8 @@ int hdfs_blocks_put(struct hdfs_nodes *n, const struct hdfs_key *key, uint64_t o
                     const char *json, size_t len);
 /* Invalidates the cached block locations of a file around `off`. */
 void hdfs_blocks_drop(struct hdfs_nodes *n, const struct hdfs_key *key, uint64_t off);
-/* Picks a DataNode that has the byte at `off`: a healthy one if possible, and never one in avoid[].
- * Returns NULL if there is none. Sets *known if the block's locations are cached. */
+/* Picks a DataNode that has the byte at `off`: a healthy one without a backlog if possible, and never
+ * one in avoid[]. Returns NULL if there is none. Sets *known if the block's locations are cached. */
 struct hdfs_dn *hdfs_blocks_pick(struct hdfs_nodes *n, const struct hdfs_key *key, uint64_t off,
                                  unsigned turn, struct hdfs_dn *const *avoid, size_t n_avoid,
                                  bool *known);
@@ -251,6 +253,7 @@ struct hdfs_op {
     struct zc_net *net;
     unsigned lane;
     int64_t deadline_ns;    /* the request's deadline, or else the end of its stall timeout */
+    int64_t excused_ns;     /* the part of req->silence.excused_ns that deadline_ns includes */
     struct zc_http *http;   /* the in-flight HTTP request; h->lock covers it */
     bool has_response;      /* one of its HTTP requests has got a response */
     bool cleans;            /* the operation has failed, and is deleting its temporary files */

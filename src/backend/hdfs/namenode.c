@@ -47,6 +47,7 @@ static void op_waited(void *arg, int err)
 void hdfs_op_moved(struct hdfs_op *op)
 {
     const struct zc_req *req = op->req;
+    op->excused_ns = req->silence.excused_ns;
     op->deadline_ns = req->deadline_ns ? req->deadline_ns
                       : req->stall_ns  ? zc_now_ns() + req->stall_ns
                                        : zc_now_ns() + OP_DEADLINE_NS;
@@ -146,6 +147,8 @@ int hdfs_op_start(struct hdfs_op *op, struct zc_http *http)
 {
     struct hdfs *h = op->h;
     http->loop = op->lane;
+    http->silence = &op->req->silence;
+    op->excused_ns = op->req->silence.excused_ns;
     http->tls = atomic_load(&h->tls);
     http->direct = !atomic_load(&h->by_proxy);
     if (op->login.len && hdfs_is_own(h, http->url)) {
@@ -175,6 +178,8 @@ void hdfs_op_ended(struct hdfs_op *op)
     op->has_response |= op->http && op->http->status;
     op->http = NULL;
     pthread_mutex_unlock(&op->h->lock);
+    if (!op->req->deadline_ns && !op->cleans)
+        op->deadline_ns += op->req->silence.excused_ns - op->excused_ns;
 }
 
 int hdfs_op_auth(struct hdfs_op *op, struct zc_buf *url, uint64_t *gen)

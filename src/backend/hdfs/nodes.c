@@ -159,6 +159,12 @@ void hdfs_nodes_add_recent(struct hdfs_nodes *n, struct hdfs_dn *dn)
     pthread_mutex_unlock(&n->lock);
 }
 
+/* A busy DataNode does not time out, so only its reads in flight show that another one is faster. */
+static struct hdfs_dn *nodes_less_busy(struct hdfs_dn *dn, struct hdfs_dn *other)
+{
+    return atomic_load(&dn->reads) > 2 * atomic_load(&other->reads) + 1 ? other : dn;
+}
+
 struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n)
 {
     struct hdfs_dn *dn = NULL;
@@ -166,8 +172,14 @@ struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n)
     uint64_t turn = n->recent_picks++ % (NODES_RECENT + 1);
     if (n->recent_adds && turn < NODES_RECENT)
         dn = n->recent[turn % n->recent_adds];
+    if (dn && atomic_load(&dn->fails))
+        dn = NULL;
+    for (size_t i = 0; dn && i < ZC_MIN(n->recent_adds, (uint64_t)NODES_RECENT); i++) {
+        if (atomic_load(&n->recent[i]->fails) == 0)
+            dn = nodes_less_busy(dn, n->recent[i]);
+    }
     pthread_mutex_unlock(&n->lock);
-    return dn && atomic_load(&dn->fails) == 0 ? dn : NULL;
+    return dn;
 }
 
 /* ---- blocks ---- */
@@ -327,12 +339,12 @@ struct hdfs_dn *hdfs_blocks_pick(struct hdfs_nodes *n, const struct hdfs_key *ke
         zc_list_del(&f->age);
         zc_list_push_back(&n->age, &f->age);
     }
-    for (size_t i = 0; i < count && !good; i++) {
+    for (size_t i = 0; i < count; i++) {
         struct hdfs_dn *dn = f->r[first + (turn + i) % count].dn;
         if (blocks_avoided(dn, avoid, n_avoid))
             continue;
         if (!hdfs_node_is_bad(dn))
-            good = dn;
+            good = good ? nodes_less_busy(good, dn) : dn;
         else if (!bad || atomic_load(&dn->fails) < atomic_load(&bad->fails))
             bad = dn;
     }

@@ -393,6 +393,7 @@ static void call_reset(struct http_call *c, const char *url)
         .tls = &c->op->store->tls,
         .expect = c->kind == HTTP_CALL_DOWNLOAD ? req->len : c->kind == HTTP_CALL_LIST,
         .stall_ns = req->stall_ns ? ZC_MIN(stall_ns, req->stall_ns) : stall_ns,
+        .silence = &c->op->req->silence,
         .steady = !http_call_writes(c),
         .deadline_ns = req->deadline_ns,
         .loop = c->op->lane,

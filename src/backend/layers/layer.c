@@ -46,6 +46,7 @@ void zc_layer_end_as(struct zc_layer_req *req, const struct zc_req *answer, int 
     struct zc_req *outer = req->outer;
     outer->pause_ns = answer->pause_ns;
     outer->lost = answer->lost;
+    outer->silence = answer->silence;
     outer->result.answered_locally = answer->result.answered_locally;
     if (err < 0)
         outer->err = answer->err;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * At most so many requests in flight; the rest waits by priority. A store that throttles gets fewer
- * (congestion.h).
+ * (congestion.h), and so does one that answers late (overload.h).
  *
  * One thread at a time hands requests down (the pump), so that a store that fails on the spot does
  * not recurse once for each request that waits. A request that is cancelled while it waits is ended
@@ -16,6 +16,7 @@
 #include "backend/layers/congestion.h"
 #include "backend/layers/layer.h"
 #include "backend/layers/layers.h"
+#include "backend/layers/overload.h"
 
 #include "base/list.h"
 #include "net/client/net.h"
@@ -24,6 +25,9 @@
 
 #define LIMIT_REQUESTS 64
 #define LIMIT_TURN 32 /* requests that one turn of the pump starts */
+/* The overload window before the first download has ended. Quick metadata says nothing about the
+   disks or servers that have the data. */
+#define LIMIT_FIRST_GETS 8u
 
 struct limit {
     struct zc_layer layer; /* its lock is for all below but moved_ns */
@@ -38,6 +42,9 @@ struct limit {
     bool pumping;
     struct congestion congestion;
     _Atomic unsigned window; /* a copy of congestion.window for readers without the lock */
+    struct overload overload[ZC_OP_N];
+    unsigned first_window;        /* of operations without an answer; 0 before any answer */
+    _Atomic unsigned list_window; /* see zc_backend.list_window */
     struct zc_limit_clocks clocks;
     struct zc_timed_wait queued; /* charged to one of `clocks` while a queue is not empty */
 };
@@ -50,6 +57,7 @@ struct limit_req {
     bool ended;
     unsigned ticket;  /* from congestion_started */
     int64_t since_ns; /* submission */
+    struct overload_ticket overload_ticket;
 };
 
 static struct limit *limit_of(const struct zc_layer_req *base)
@@ -68,7 +76,9 @@ static struct limit_req *limit_req_of(struct zc_layer_req *base)
 static int64_t limit_still_ns(const struct limit_req *req)
 {
     const struct limit *l = limit_of(&req->base);
-    return ZC_MAX(req->since_ns, atomic_load_explicit(&l->moved_ns, memory_order_relaxed));
+    const struct zc_progress *upload = req->base.in.progress;
+    int64_t ns = ZC_MAX(req->since_ns, atomic_load_explicit(&l->moved_ns, memory_order_relaxed));
+    return upload ? ZC_MAX(ns, atomic_load(upload->source_ns)) : ns;
 }
 
 /* When a queued request is too late; INT64_MAX: never. */
@@ -125,6 +135,41 @@ static bool limit_is_congested(struct limit *l)
     return at != 0;
 }
 
+/* Returns the overload window of an operation. Locked. */
+static unsigned limit_overload_window(const struct limit *l, enum zc_op op)
+{
+    unsigned first = l->first_window ? l->first_window : OVERLOAD_UNLIMITED;
+    if (l->overload[op].window)
+        return l->overload[op].window;
+    return op == ZC_OP_GET ? ZC_MIN(first, LIMIT_FIRST_GETS) : first;
+}
+
+/* Returns the first request of a queue that its overload window admits, or NULL. A read that an
+   application waits for is always admitted, unless the store may still be working on an earlier
+   attempt. Locked. */
+static struct zc_list *limit_first_admitted(struct limit *l, int prio)
+{
+    zc_list_each (struct limit_req, req, &l->queue[prio], link) {
+        const struct zc_req *in = &req->base.in;
+        if ((!req->background && in->op < ZC_OP_WRITES && !in->after_timeout) ||
+            l->overload[in->op].running < limit_overload_window(l, in->op))
+            return &req->link;
+    }
+    return NULL;
+}
+
+/* Locked. */
+static void limit_judge_load(struct limit *l, const struct limit_req *req, bool answered)
+{
+    const struct zc_req *in = &req->base.in;
+    overload_ended(&l->overload[in->op], req->overload_ticket, &in->silence, !answered);
+    if (answered && in->silence.timeout_ns)
+        l->first_window =
+            ZC_MAX(l->first_window, overload_first_window(req->overload_ticket, &in->silence));
+    if (in->op == ZC_OP_LIST)
+        atomic_store(&l->list_window, limit_overload_window(l, ZC_OP_LIST));
+}
+
 /* Locked. The next to go, or NULL. */
 static struct limit_req *limit_next(struct limit *l)
 {
@@ -135,12 +180,16 @@ static struct limit_req *limit_next(struct limit *l)
             break;
         if (!zc_list_empty(&l->queue[prio]) && limit_is_congested(l))
             break;
-        it = zc_list_pop_front(&l->queue[prio]);
+        it = limit_first_admitted(l, prio);
     }
     if (!it)
         return NULL;
     struct limit_req *req = zc_list_entry(it, struct limit_req, link);
+    const struct zc_req *in = &req->base.in;
+    bool bulk = in->op >= ZC_OP_WRITES && ZC_MAX(in->len, in->size) > ZC_MIB;
+    zc_list_del(it);
     req->ticket = congestion_started(&l->congestion, zc_now_ns());
+    req->overload_ticket = overload_started(&l->overload[in->op], bulk);
     l->running++;
     l->background += req->background;
     limit_charge(l, req);
@@ -321,6 +370,7 @@ static void limit_done(struct zc_layer_req *base, int err)
     req->ended = true;
     if (err == -EAGAIN || answered)
         congestion_answered(&l->congestion, req->ticket, !answered, l->running, zc_now_ns());
+    limit_judge_load(l, req, answered);
     l->running--;
     l->background -= req->background;
     pthread_mutex_unlock(&l->layer.lock);
@@ -335,7 +385,8 @@ static void limit_cancel(struct zc_layer_req *base)
     pthread_mutex_lock(&l->layer.lock);
     if (!zc_list_empty(&req->link)) {
         limit_push(req, &l->dropped);
-        if (l->pace) /* nothing else may be in flight, whose end is the next turn */
+        /* Below the limit, the next turn may be far away: few requests or none are in flight. */
+        if (l->pace || (l->layer.net && l->running < l->most))
             zc_layer_timer(&l->layer, 0, limit_on_place);
     }
     pthread_mutex_unlock(&l->layer.lock);
@@ -388,6 +439,8 @@ int zc_limit_new(struct zc_backend *inner, struct zc_net *net, unsigned requests
     if (!l)
         return -ENOMEM;
     l->timer_ns = INT64_MAX;
+    l->list_window = OVERLOAD_UNLIMITED;
+    l->layer.be.list_window = &l->list_window;
     l->most = requests ? requests : LIMIT_REQUESTS;
     l->most_background = l->most > 1 ? l->most - ZC_MAX(l->most / 4, 1u) : 1;
     for (int i = 0; i < ZC_PRIO_N; i++)

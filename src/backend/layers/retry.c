@@ -225,6 +225,8 @@ static void retry_submit(struct zc_layer_req *base)
     req->window_ns = 0;
     req->window_bytes = 0;
     base->in.pause_ns = 0;
+    base->in.after_timeout |= base->in.silence.timed_out;
+    base->in.silence = (struct zc_silence){0};
     req->sent_ns = zc_now_ns();
     base->in.stall_ns = ZC_MAX(retry_give_up_ns(req) - req->sent_ns, (int64_t)1);
     if (retry_rules[base->in.op].resumes) {
@@ -261,6 +263,7 @@ static bool retry_again(struct retry_req *req, int err, int64_t *delay_ns)
     /* The first attempt may wait for its turn for long, as long as others get theirs. */
     if (req->rounds == 0)
         req->since_ns = ZC_MAX(req->since_ns, atomic_load(&req->base.in.begun_ns));
+    req->since_ns = ZC_MIN(req->since_ns + req->base.in.silence.excused_ns, now);
     if (req->base.in.progress)
         req->since_ns = ZC_MAX(req->since_ns, req->base.in.progress->last_ns);
     if (req->got > req->got_before) {

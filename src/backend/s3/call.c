@@ -182,6 +182,7 @@ static void call_send(struct s3_call *c, const char *url)
         .expect = c->expect,
         .progress = c->req->progress,
         .stall_ns = call_stall_ns(c),
+        .silence = &c->req->silence,
         .steady = !s3_call_writes(c),
         .deadline_ns = c->req->deadline_ns,
         .loop = c->lane,

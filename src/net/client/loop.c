@@ -80,11 +80,6 @@ static void loop_end(struct net_loop *l, struct zc_http_priv *p, CURLcode result
     loop_finish(l, p, err);
 }
 
-static int64_t loop_stall_ns(const struct zc_http *req)
-{
-    return req->stall_ns ? req->stall_ns : 15 * ZC_NS_PER_S;
-}
-
 /* Since when nothing came of it, or of those that it waits for. */
 static int64_t loop_still_ns(const struct zc_http_priv *p)
 {
@@ -213,13 +208,30 @@ static void loop_describe_timeout(struct zc_http_priv *p, bool stalled, int64_t 
              (double)still_ns / (double)ZC_NS_PER_S, stalled ? "" : " before the deadline");
 }
 
+/* Returns true if a request has been silent for its stall timeout. The time until the server's last
+   answer to a request ahead of it does not count. */
+static bool loop_is_stalled(struct net_loop *l, struct zc_http_priv *p, int64_t still_ns)
+{
+    if (still_ns - p->excused_ns <= net_stall_ns(p->req))
+        return false;
+    if (!p->easy || !p->req->silence)
+        return true;
+    struct net_wait wait = net_wait_of(p);
+    int64_t excused_ns = net_backlog_moved_ns(l->net->backlog, &wait) - wait.since_ns;
+    if (still_ns - excused_ns > wait.timeout_ns)
+        return true;
+    p->req->silence->excused_ns += excused_ns - p->excused_ns;
+    p->excused_ns = excused_ns;
+    return false;
+}
+
 /* Moves what is too late from `list` to `late`, with words. */
 static void loop_find_late(struct net_loop *l, struct zc_list *list, struct zc_list *late)
 {
     zc_list_each_safe (struct zc_http_priv, p, list, link) {
         loop_discount_delay(l, &p->progress_ns);
         int64_t still = l->now_ns - loop_still_ns(p);
-        bool stalled = still > loop_stall_ns(p->req);
+        bool stalled = loop_is_stalled(l, p, still);
         if (!stalled && !(p->req->deadline_ns && l->now_ns >= p->req->deadline_ns))
             continue;
         p->err = -ETIMEDOUT;

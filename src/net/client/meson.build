@@ -1,4 +1,5 @@
 net_lib = static_library('zc_net',
+  'backlog.c',
   'check.c',
   'foreign.c',
   'keystore.c',

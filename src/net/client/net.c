@@ -27,6 +27,7 @@ static void net_destroy(struct zc_net *net)
     for (unsigned i = 0; i < net->n_loops; i++)
         net_loop_fini(&net->loops[i]);
     net_ca_cache_free(&net->system_ca);
+    pthread_mutex_destroy(&net->own_backlog.lock);
     pthread_mutex_destroy(&net->lock);
     free(net);
     curl_global_cleanup();
@@ -54,6 +55,8 @@ int zc_net_new(const struct zc_net_config *cfg, struct zc_net **out)
     }
     net_ca_cache_init(&net->system_ca);
     pthread_mutex_init(&net->lock, NULL);
+    pthread_mutex_init(&net->own_backlog.lock, NULL);
+    net->backlog = &net->own_backlog;
     net->n_loops = n;
     net->per_loop = ZC_MAX((connections + n - 1) / n, 1u);
     net->pool_size = ZC_MAX(cfg->idle / n, net->per_loop);
@@ -83,8 +86,9 @@ struct zc_net *zc_net_for_uploads(struct zc_net *net)
     const struct zc_net_config cfg = {.loops = net->n_loops,
                                       .connections = 2 * net->n_loops * net->per_loop};
     pthread_mutex_lock(&net->lock);
-    bool runs = net->uploads || (!zc_net_stopped(net) && zc_net_new(&cfg, &net->uploads) == 0);
-    struct zc_net *uploads = runs ? net->uploads : net;
+    if (!net->uploads && !zc_net_stopped(net) && zc_net_new(&cfg, &net->uploads) == 0)
+        net->uploads->backlog = net->backlog;
+    struct zc_net *uploads = net->uploads ? net->uploads : net;
     pthread_mutex_unlock(&net->lock);
     return uploads;
 }

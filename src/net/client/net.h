@@ -13,6 +13,7 @@
 #include "base/base.h"
 #include "base/buf.h"
 #include "base/error.h"
+#include "base/silence.h"
 #include "base/thread.h"
 
 #include <pthread.h>
@@ -79,6 +80,9 @@ struct zc_http {
      * connection, a byte of any request on its loop counts as progress. Time for which the loop is
      * blocked does not count. 0 = 15 s. */
     int64_t stall_ns;
+    /* If not NULL, the stall timeout restarts whenever the server answers a request that was queued
+     * ahead of this one (backlog.h), and the request's waits are added to this record. */
+    struct zc_silence *silence;
     /* Count response bytes as progress only at 1 KiB/s or more. A slower response then times out,
      * because another connection may be faster. */
     bool steady;

@@ -11,6 +11,7 @@
 #define ZC_NET_PRIV_H
 
 #include "base/list.h"
+#include "net/client/backlog.h"
 #include "net/client/net.h"
 #include "net/client/system_ca.h"
 #include "net/client/timers.h"
@@ -70,6 +71,7 @@ struct zc_http_priv {
     bool begun;          /* curl has started to send the request */
     int err;             /* reason for aborting: an error from data(), a stall or the deadline */
     int64_t progress_ns; /* time of the last progress; for a queued request, its arrival */
+    int64_t excused_ns;  /* the part of the time since then that does not count as a stall */
     uint64_t slow_bytes; /* bytes received since then, too few to count as progress */
     size_t sent;         /* request body bytes sent */
     bool filled;         /* the body was padded with zeros because the file was too short */
@@ -127,8 +129,34 @@ struct zc_net {
     pthread_mutex_t lock;   /* covers `uploads` */
     struct zc_net *uploads; /* see zc_net_for_uploads; NULL until it is needed */
     struct net_ca_cache system_ca;
+    struct net_backlog *backlog; /* own_backlog, or that of the client whose uploads this one sends */
+    struct net_backlog own_backlog;
     struct net_loop loops[];
 };
+
+static inline int64_t net_stall_ns(const struct zc_http *req)
+{
+    return req->stall_ns ? req->stall_ns : 15 * ZC_NS_PER_S;
+}
+
+/* Returns an active request's wait for its next progress. */
+static inline struct net_wait net_wait_of(const struct zc_http_priv *p)
+{
+    return (struct net_wait){p->req->url, p->progress_ns, net_stall_ns(p->req)};
+}
+
+/* Notes that an active request has made progress. */
+static inline void net_moved(struct zc_http_priv *p)
+{
+    struct net_loop *l = p->loop;
+    if (p->req->silence) {
+        struct net_wait wait = net_wait_of(p);
+        zc_silence_note(p->req->silence, l->now_ns - wait.since_ns, wait.timeout_ns);
+        net_backlog_answered(l->net->backlog, &wait, l->now_ns);
+    }
+    p->excused_ns = 0;
+    p->progress_ns = l->moved_ns = l->now_ns;
+}
 
 /* loop.c */
 int net_loop_init(struct net_loop *l, struct zc_net *net);

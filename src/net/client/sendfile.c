@@ -58,7 +58,7 @@ void net_push(struct zc_http_priv *p, int fd)
     if (n > 0) {
         p->sent += (size_t)n;
         zc_progress_note(req->progress, p->sent, p->loop->now_ns);
-        p->progress_ns = p->loop->moved_ns = p->loop->now_ns;
+        net_moved(p);
         if (p->sent == req->body_len)
             curl_easy_setopt(p->easy->curl, CURLOPT_FORBID_REUSE, 0L);
         return;

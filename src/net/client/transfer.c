@@ -50,12 +50,7 @@
 #define TRANSFER_TLS13_CIPHERS                                                                     \
     "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
-static void transfer_moved(struct zc_http_priv *p)
-{
-    p->progress_ns = p->loop->moved_ns = p->loop->now_ns;
-}
-
-/* The same for bytes of an answer. */
+/* Notes the progress that bytes of an answer make. */
 static void transfer_came(struct zc_http_priv *p, size_t n)
 {
     uint64_t ms = (uint64_t)(p->loop->now_ns - p->progress_ns) / ZC_NS_PER_MS;
@@ -64,7 +59,7 @@ static void transfer_came(struct zc_http_priv *p, size_t n)
     if (p->req->steady && p->slow_bytes < TRANSFER_STEADY * ms / 1000)
         return;
     p->slow_bytes = 0;
-    transfer_moved(p);
+    net_moved(p);
 }
 
 /* ---- headers ---- */
@@ -121,7 +116,7 @@ static size_t transfer_on_header(char *line, size_t size, size_t n, void *arg)
     n = all;
     while (n > 0 && (line[n - 1] == '\r' || line[n - 1] == '\n'))
         n--;
-    transfer_moved(p);
+    net_moved(p);
     if (n == 0)
         return all;
     if (n >= 5 && memcmp(line, "HTTP/", 5) == 0)
@@ -239,7 +234,7 @@ static size_t transfer_on_read(char *ptr, size_t size, size_t n, void *arg)
     }
     p->sent += n;
     zc_progress_note(p->req->progress, p->sent, p->loop->now_ns);
-    transfer_moved(p);
+    net_moved(p);
     return n;
 }
 
@@ -631,8 +626,11 @@ int net_transfer_end(struct net_loop *l, struct zc_http_priv *p, CURLcode result
     struct net_easy *e = p->easy;
     int err = p->cancelled ? -ECANCELED : p->err < 0 ? p->err : transfer_errno(e, result);
     bool cut = err == 0 && p->filled;
+    bool past_deadline = p->req->deadline_ns && l->now_ns >= p->req->deadline_ns;
     if (cut)
         err = -EAGAIN;
+    if (err == -ETIMEDOUT && p->req->silence && !past_deadline)
+        p->req->silence->timed_out = true;
     int no_fd = cut || p->cancelled || p->err < 0 ? 0 : transfer_no_fd(l, err);
     if (no_fd)
         err = -EAGAIN;

@@ -211,11 +211,19 @@ static bool range_is_unfinished(struct vfs_ranges *all, struct range *r)
     return first ? !range_has_reached(r, &first->entries[0]) : strcmp(r->last, next->after) < 0;
 }
 
+/* Returns how many requests may be in flight. A store that answers late has no capacity for the
+ * extra requests that more ranges would cost. */
+static unsigned ranges_width(const struct vfs_ranges *all)
+{
+    const _Atomic unsigned *window = all->src->cfg.be->list_window;
+    return window ? ZC_MIN(atomic_load(window), RANGES_PARALLEL) : RANGES_PARALLEL;
+}
+
 /* Splits the part of r that follows its newest page, as far as requests are available. */
 static void range_split(struct vfs_ranges *all, struct range *r, const struct range_page *p)
 {
     struct vfs_split at[RANGES_PARALLEL];
-    unsigned idle = RANGES_PARALLEL;
+    unsigned idle = ranges_width(all);
     zc_list_each (struct range, other, &all->ranges, link)
         idle -= idle && range_is_unfinished(all, other);
     size_t n =
@@ -326,7 +334,7 @@ static struct range *ranges_next_to_request(struct vfs_ranges *all)
     struct range *head = range_head(all);
     if (all->waiting && !head->request && zc_list_empty(&head->pages))
         return head;
-    if (all->in_flight >= RANGES_PARALLEL || all->buffered >= all->v->keep)
+    if (all->in_flight >= ranges_width(all) || all->buffered >= all->v->keep)
         return NULL;
     zc_list_each (struct range, r, &all->ranges, link) {
         if (r != head && !r->request && !r->failed && range_is_unfinished(all, r))

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The overload windows of the concurrency-limiting layer. */
+#include "backend/layers/overload.h"
+
+#define WINDOW_AFTER_TIMEOUT 2U /* so that one stuck connection does not block an operation */
+/* Reads share the store's queue with operations that have longer timeouts. */
+#define READ_TIMEOUT_NS (15 * ZC_NS_PER_S)
+#define FIRST_WAIT_NS (2 * ZC_NS_PER_S) /* the target for an operation's first requests */
+#define FAST_NS (50 * ZC_NS_PER_MS)     /* a store that answers this quickly starts without limit */
+
+/* Returns how many requests wait for at most target_ns if the store serves one at a time. */
+static unsigned window_for(unsigned position, int64_t wait_ns, int64_t target_ns)
+{
+    double n = (double)position * (double)target_ns / (double)ZC_MAX(wait_ns, (int64_t)1);
+    return n >= OVERLOAD_UNLIMITED ? OVERLOAD_UNLIMITED : ZC_MAX((unsigned)(n + 0.5), 1U);
+}
+
+/* Returns a quarter of the timeout, so that four nodes can start together. */
+static int64_t least_target_ns(struct overload_ticket t, const struct zc_silence *s)
+{
+    return (t.bulk ? s->timeout_ns : ZC_MIN(s->timeout_ns, READ_TIMEOUT_NS)) / 4;
+}
+
+/* Returns the wait from which the store is taken to queue requests. */
+static int64_t grown_ns(const struct overload *o, const struct zc_silence *s)
+{
+    return ZC_MIN(2 * o->base_ns, s->timeout_ns / 4 * 3);
+}
+
+static unsigned proven_window(const struct overload *o, struct overload_ticket t,
+                              const struct zc_silence *s)
+{
+    return window_for(t.position, s->ns, ZC_MAX(least_target_ns(t, s), grown_ns(o, s)));
+}
+
+/* Undoes cuts that have not shortened the waits: the store is slow for another reason than this
+ * node's requests. Returns true if it did. */
+static bool undo_useless_cuts(struct overload *o, struct overload_ticket t, int64_t wait_ns)
+{
+    unsigned before = o->before.position;
+    if (wait_ns < o->before.wait_ns / 8 * 7)
+        o->before.position = 0;
+    if (4 * t.position > 3 * o->before.position)
+        return false;
+    o->before.position = 0;
+    o->base_ns = wait_ns;
+    o->window = ZC_MAX(o->window, before);
+    return true;
+}
+
+/* Judges the window by the first answer to a request of the current round. */
+static void end_round(struct overload *o, struct overload_ticket t, const struct zc_silence *s)
+{
+    o->round = o->started;
+    o->queues = !undo_useless_cuts(o, t, s->ns) && s->ns > least_target_ns(t, s) / 4 &&
+                s->ns > grown_ns(o, s);
+    if (o->queues)
+        o->window = proven_window(o, t, s);
+    if (o->queues && o->window < t.position && !o->before.position) {
+        o->before.position = t.position;
+        o->before.wait_ns = s->ns;
+    }
+    if (t.position == 1)
+        o->base_ns = s->ns;
+}
+
+struct overload_ticket overload_started(struct overload *o, bool bulk)
+{
+    o->started++;
+    o->running++;
+    return (struct overload_ticket){o->started, o->running, bulk};
+}
+
+void overload_ended(struct overload *o, struct overload_ticket t, const struct zc_silence *silence,
+                    bool failed)
+{
+    o->running--;
+    /* The answer to a later request would show that only this connection was stuck. */
+    if (failed && silence->timed_out && t.number > o->answered) {
+        o->window = WINDOW_AFTER_TIMEOUT;
+        o->round = o->started;
+        o->before.position = 0;
+    }
+    if (failed || !silence->timeout_ns)
+        return;
+    if (!o->answered || silence->ns < o->base_ns)
+        o->base_ns = silence->ns;
+    o->answered = ZC_MAX(o->answered, t.number);
+    o->window = ZC_MAX(o->window, proven_window(o, t, silence));
+    if (t.number > o->round)
+        end_round(o, t, silence);
+}
+
+unsigned overload_first_window(struct overload_ticket t, const struct zc_silence *silence)
+{
+    if (silence->ns <= FAST_NS)
+        return OVERLOAD_UNLIMITED;
+    return ZC_MAX(window_for(t.position, silence->ns, FIRST_WAIT_NS), WINDOW_AFTER_TIMEOUT);
+}

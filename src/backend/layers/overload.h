@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Overload control for a store that queues requests instead of refusing them: a window of requests
+ * in flight for one operation, which keeps their waits well below the stall timeout.
+ *
+ * A request that waited for T as the n-th in flight shows that n * target / T requests are answered
+ * within the target, even if the store serves one at a time. Every answer may raise the window to
+ * that number. Only the first answer of each round may lower it, so a few slow keys do not, and only
+ * if waits have grown, so a store that is slow but parallel keeps its window.
+ *
+ * The caller serializes the calls.
+ */
+#ifndef ZC_BACKEND_OVERLOAD_H
+#define ZC_BACKEND_OVERLOAD_H
+
+#include "base/silence.h"
+
+#define OVERLOAD_UNLIMITED 65536U
+
+/* Must be zeroed before use. */
+struct overload {
+    unsigned window; /* 0 until the first answer or timeout */
+    unsigned running;
+    bool queues;       /* the last round has waited noticeably longer than base_ns */
+    uint64_t started;  /* number of the last request */
+    uint64_t round;    /* the requests with higher numbers belong to the current round */
+    uint64_t answered; /* the highest number of an answered request */
+    int64_t base_ns;   /* the wait that fewer requests would not shorten */
+    /* The state before the last cuts, until they have shortened the waits; position 0: none. */
+    struct {
+        unsigned position;
+        int64_t wait_ns;
+    } before;
+};
+
+struct overload_ticket {
+    uint64_t number;
+    unsigned position; /* requests in flight at the start, including this one */
+    bool bulk;         /* the store has much data to write, which may explain a long wait */
+};
+
+struct overload_ticket overload_started(struct overload *o, bool bulk);
+/* Records the end of a request. `failed`: it has to be retried. */
+void overload_ended(struct overload *o, struct overload_ticket t, const struct zc_silence *silence,
+                    bool failed);
+/* Returns the window that an answer suggests for operations that have had no answer yet. */
+unsigned overload_first_window(struct overload_ticket t, const struct zc_silence *silence);
+
+#endif

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The log of late answers, a ring that all loops of a client share. */
+#include "net/client/backlog.h"
+
+#include "base/digest.h"
+
+#include <string.h>
+
+#define BACKLOG_LATE_SHARE 4 /* an answer is late after this fraction of a stall timeout */
+/* Answers are also logged after this time, for requests with a shorter timeout than their own. */
+#define BACKLOG_LOG_NS ZC_NS_PER_S
+/* Requests on different connections may be reordered by this fraction of their wait. */
+#define BACKLOG_REORDER_SHARE 4
+
+/* Returns a hash of the URL's scheme, host and port. */
+static uint64_t backlog_server(const char *url)
+{
+    const char *slashes = strstr(url, "//");
+    size_t start = slashes ? (size_t)(slashes - url) + 2 : 0;
+    return zc_hash64(0, url, start + strcspn(url + start, "/?"));
+}
+
+void net_backlog_answered(struct net_backlog *b, const struct net_wait *w, int64_t now_ns)
+{
+    if (now_ns - w->since_ns < ZC_MIN(w->timeout_ns / BACKLOG_LATE_SHARE, BACKLOG_LOG_NS))
+        return;
+    struct net_late_answer answer = {backlog_server(w->url), w->since_ns, now_ns};
+    pthread_mutex_lock(&b->lock);
+    b->ring[b->count++ % NET_BACKLOG_ANSWERS] = answer;
+    pthread_mutex_unlock(&b->lock);
+}
+
+int64_t net_backlog_moved_ns(struct net_backlog *b, const struct net_wait *w)
+{
+    uint64_t server = backlog_server(w->url);
+    int64_t moved_ns = 0;
+    pthread_mutex_lock(&b->lock);
+    for (size_t i = 0; i < ZC_MIN(b->count, (uint64_t)NET_BACKLOG_ANSWERS); i++) {
+        const struct net_late_answer *a = &b->ring[i];
+        int64_t waited_ns = a->at_ns - a->since_ns;
+        if (a->server == server && waited_ns >= w->timeout_ns / BACKLOG_LATE_SHARE &&
+            a->since_ns <= w->since_ns + waited_ns / BACKLOG_REORDER_SHARE)
+            moved_ns = ZC_MAX(moved_ns, a->at_ns);
+    }
+    pthread_mutex_unlock(&b->lock);
+    return moved_ns;
+}
