@@ -20,6 +20,8 @@ shared_module('idle_clock', 'idle_clock.c', include_directories: inc,
   dependencies: cc.find_library('dl', required: false), override_options: ['b_sanitize=none', 'b_lundef=false'])
 shared_module('hung_reads', 'hung_reads.c', dependencies: cc.find_library('dl', required: false),
   override_options: ['b_sanitize=none', 'b_lundef=false'])
+shared_module('queued_disk', 'queued_disk.c', dependencies: cc.find_library('dl', required: false),
+  override_options: ['b_sanitize=none', 'b_lundef=false'])
 shared_module('pause_at', 'pause_at.c', dependencies: cc.find_library('dl', required: false),
   override_options: ['b_sanitize=none', 'b_lundef=false'])
 executable('map_shared', 'map_shared.c', override_options: ['b_sanitize=none'])

@@ -29,7 +29,7 @@
  * redirect costs the NameNode two operations, so the start of a file goes to any
  * recently used DataNode, which fetches it from a replica.
  * A DataNode that refuses, breaks off or is silent for some seconds is remembered, and the rest of
- * the piece comes from another.
+ * the piece comes from another. A read leaves the queue of a busy one only for a prompt one.
  */
 #include "backend/hdfs/internal.h"
 
@@ -333,6 +333,8 @@ static void get_where(struct get *g)
         get_from(g);
     } else if (known && g->located) {
         /* All that have it were tried. */
+        if (g->n_avoid == 1)
+            atomic_store(&g->avoid[0]->sole, true);
         hdfs_blocks_drop(h->nodes, &g->key, g->off + g->got);
         get_finish(g, hdfs_op_fail(&g->op, g->bad ? g->bad : -EAGAIN, g->why));
     } else if (rpc && g->key.inode && !g->located &&
@@ -417,6 +419,23 @@ static void get_refused(struct get *g, const struct hdfs_fault *f)
     }
 }
 
+static bool get_leaves_queue(struct zc_http *http)
+{
+    struct get *g = http->user;
+    return !g->tries && !g->op.req->after_timeout && !atomic_load(&g->op.node.dn->sole) &&
+           hdfs_nodes_have_prompt(g->op.h->nodes, g->op.node.dn);
+}
+
+/* Records whether the DataNode has served this read without a queue. */
+static void get_note_wait(struct get *g)
+{
+    const struct zc_silence *silence = &g->op.req->silence;
+    bool prompt = silence->ns < silence->timeout_ns / 4;
+    atomic_store(&g->op.node.dn->prompt, prompt);
+    if (prompt)
+        atomic_store(&g->op.node.dn->sole, false);
+}
+
 static void get_done(struct zc_http *http, int err)
 {
     struct get *g = http->user;
@@ -434,6 +453,7 @@ static void get_done(struct zc_http *http, int err)
         get_refused(g, &fault);
     } else {
         hdfs_node_good(g->op.node.dn);
+        get_note_wait(g);
         g->shrunk |= g->got < g->len;
         if (!g->any_node && !g->op.node.location)
             hdfs_nodes_add_recent(g->op.h->nodes, g->op.node.dn);
@@ -478,6 +498,7 @@ static void get_from(struct get *g)
             .deadline_ns = g->op.req->deadline_ns, /* a slow read that has none is not cut off */
             .connect_timeout_ns = connect_s[i] * ZC_NS_PER_S,
             .stall_ns = hdfs_op_stall_ns(&g->op, stall_s[i] * ZC_NS_PER_S),
+            .leaves_queue = get_leaves_queue,
             .steady = true,
             .header = hdfs_node_header,
             .data = get_data,

@@ -120,6 +120,8 @@ struct hdfs_dn {
     _Atomic int64_t bad_until_ns;
     atomic_uint fails;   /* consecutive failures */
     atomic_uint reads;   /* this source's reads in flight */
+    atomic_bool prompt;  /* its last read did not wait in a queue */
+    atomic_bool sole;    /* since it was last prompt, a read has found no other replica */
     atomic_bool unknown; /* its host name does not resolve on this machine */
 };
 
@@ -140,10 +142,12 @@ void hdfs_node_bad(struct hdfs_dn *dn);
 bool hdfs_node_is_bad(const struct hdfs_dn *dn);
 /* Adds a DataNode that has served a read to the choices of hdfs_nodes_pick_recent. */
 void hdfs_nodes_add_recent(struct hdfs_nodes *n, struct hdfs_dn *dn);
-/* Picks one of the recently used DataNodes in turn, or another one that has far fewer reads in flight.
+/* Picks one of the recently used DataNodes in turn, or another one that has fewer reads in flight.
  * Returns NULL if the one in turn has failed, and periodically, so that the caller asks the NameNode
  * and the load spreads to further DataNodes. */
 struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n);
+/* Returns true if a recently used DataNode other than `dn` answers promptly. */
+bool hdfs_nodes_have_prompt(struct hdfs_nodes *n, const struct hdfs_dn *dn);
 /* Computes the window around `off`: the range of a file whose block locations are requested
  * together. */
 void hdfs_blocks_window(uint64_t off, uint64_t length, uint64_t *from, uint64_t *len);

@@ -159,10 +159,10 @@ void hdfs_nodes_add_recent(struct hdfs_nodes *n, struct hdfs_dn *dn)
     pthread_mutex_unlock(&n->lock);
 }
 
-/* A busy DataNode does not time out, so only its reads in flight show that another one is faster. */
+/* Returns `dn`, unless `other` has clearly fewer reads in flight. */
 static struct hdfs_dn *nodes_less_busy(struct hdfs_dn *dn, struct hdfs_dn *other)
 {
-    return atomic_load(&dn->reads) > 2 * atomic_load(&other->reads) + 1 ? other : dn;
+    return atomic_load(&dn->reads) > atomic_load(&other->reads) + 1 ? other : dn;
 }
 
 struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n)
@@ -180,6 +180,18 @@ struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n)
     }
     pthread_mutex_unlock(&n->lock);
     return dn;
+}
+
+bool hdfs_nodes_have_prompt(struct hdfs_nodes *n, const struct hdfs_dn *dn)
+{
+    bool found = false;
+    pthread_mutex_lock(&n->lock);
+    for (size_t i = 0; !found && i < ZC_MIN(n->recent_adds, (uint64_t)NODES_RECENT); i++) {
+        const struct hdfs_dn *other = n->recent[i];
+        found = other != dn && atomic_load(&other->prompt) && atomic_load(&other->fails) == 0;
+    }
+    pthread_mutex_unlock(&n->lock);
+    return found;
 }
 
 /* ---- blocks ---- */

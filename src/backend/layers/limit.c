@@ -144,15 +144,25 @@ static unsigned limit_overload_window(const struct limit *l, enum zc_op op)
     return op == ZC_OP_GET ? ZC_MIN(first, LIMIT_FIRST_GETS) : first;
 }
 
-/* Returns the first request of a queue that its overload window admits, or NULL. A read that an
-   application waits for is always admitted, unless the store may still be working on an earlier
-   attempt. Locked. */
+/* Returns true if a request may start although the overload window is full. Locked. */
+static bool limit_is_exempt(const struct limit *l, const struct limit_req *req)
+{
+    const struct zc_req *in = &req->base.in;
+    if (req->background || in->after_timeout)
+        return false;
+    /* A waiting reader goes first. But `zcache warm` lists with a reader's priority too. */
+    if (in->op < ZC_OP_WRITES && in->op != ZC_OP_LIST)
+        return true;
+    /* After an outage, the requests that fill the window may be stuck although the store is back. */
+    return l->overload[in->op].silent;
+}
+
+/* Returns the first request of a queue that its overload window admits, or NULL. Locked. */
 static struct zc_list *limit_first_admitted(struct limit *l, int prio)
 {
     zc_list_each (struct limit_req, req, &l->queue[prio], link) {
-        const struct zc_req *in = &req->base.in;
-        if ((!req->background && in->op < ZC_OP_WRITES && !in->after_timeout) ||
-            l->overload[in->op].running < limit_overload_window(l, in->op))
+        enum zc_op op = req->base.in.op;
+        if (l->overload[op].running < limit_overload_window(l, op) || limit_is_exempt(l, req))
             return &req->link;
     }
     return NULL;

@@ -48,15 +48,15 @@ static bool undo_useless_cuts(struct overload *o, struct overload_ticket t, int6
     return true;
 }
 
-/* Judges the window by the first answer to a request of the current round. */
+/* Judges the window by the first answer of a round, or by an earlier one that misses the target. */
 static void end_round(struct overload *o, struct overload_ticket t, const struct zc_silence *s)
 {
     o->round = o->started;
-    o->queues = !undo_useless_cuts(o, t, s->ns) && s->ns > least_target_ns(t, s) / 4 &&
+    bool queues = !undo_useless_cuts(o, t, s->ns) && s->ns > least_target_ns(t, s) / 4 &&
                 s->ns > grown_ns(o, s);
-    if (o->queues)
+    if (queues)
         o->window = proven_window(o, t, s);
-    if (o->queues && o->window < t.position && !o->before.position) {
+    if (queues && o->window < t.position && t.position >= o->before.position) {
         o->before.position = t.position;
         o->before.wait_ns = s->ns;
     }
@@ -78,16 +78,20 @@ void overload_ended(struct overload *o, struct overload_ticket t, const struct z
     /* The answer to a later request would show that only this connection was stuck. */
     if (failed && silence->timed_out && t.number > o->answered) {
         o->window = WINDOW_AFTER_TIMEOUT;
+        o->silent = true;
         o->round = o->started;
         o->before.position = 0;
     }
     if (failed || !silence->timeout_ns)
         return;
+    o->silent = false;
     if (!o->answered || silence->ns < o->base_ns)
         o->base_ns = silence->ns;
+    bool overtaken = t.number < o->answered;
+    unsigned proven = proven_window(o, t, silence);
     o->answered = ZC_MAX(o->answered, t.number);
-    o->window = ZC_MAX(o->window, proven_window(o, t, silence));
-    if (t.number > o->round)
+    o->window = ZC_MAX(o->window, proven);
+    if (t.number > o->round || (!overtaken && proven < t.position))
         end_round(o, t, silence);
 }
 

@@ -5,8 +5,8 @@
  *
  * A request that waited for T as the n-th in flight shows that n * target / T requests are answered
  * within the target, even if the store serves one at a time. Every answer may raise the window to
- * that number. Only the first answer of each round may lower it, so a few slow keys do not, and only
- * if waits have grown, so a store that is slow but parallel keeps its window.
+ * that number. An answer may lower it only if no later request has overtaken it, so a few slow keys do
+ * not, and only if waits have grown, so a store that is slow but parallel keeps its window.
  *
  * The caller serializes the calls.
  */
@@ -21,7 +21,7 @@
 struct overload {
     unsigned window; /* 0 until the first answer or timeout */
     unsigned running;
-    bool queues;       /* the last round has waited noticeably longer than base_ns */
+    bool silent;       /* the window was cut for a timeout, and no answer has come since */
     uint64_t started;  /* number of the last request */
     uint64_t round;    /* the requests with higher numbers belong to the current round */
     uint64_t answered; /* the highest number of an answered request */

@@ -218,7 +218,8 @@ static bool loop_is_stalled(struct net_loop *l, struct zc_http_priv *p, int64_t 
         return true;
     struct net_wait wait = net_wait_of(p);
     int64_t excused_ns = net_backlog_moved_ns(l->net->backlog, &wait) - wait.since_ns;
-    if (still_ns - excused_ns > wait.timeout_ns)
+    if (still_ns - excused_ns > wait.timeout_ns ||
+        (p->req->leaves_queue && p->req->leaves_queue(p->req)))
         return true;
     p->req->silence->excused_ns += excused_ns - p->excused_ns;
     p->excused_ns = excused_ns;

@@ -83,6 +83,9 @@ struct zc_http {
     /* If not NULL, the stall timeout restarts whenever the server answers a request that was queued
      * ahead of this one (backlog.h), and the request's waits are added to this record. */
     struct zc_silence *silence;
+    /* Called before such a restart; may be NULL. Returns true if the request should time out
+     * nevertheless, because another server would answer sooner. */
+    bool (*leaves_queue)(struct zc_http *);
     /* Count response bytes as progress only at 1 KiB/s or more. A slower response then times out,
      * because another connection may be faster. */
     bool steady;

@@ -1,0 +1,256 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The limits of overload control: stores that are dead, distant, slow or uneven must not be treated as busy, and a
+busy one must still serve readers. All times are on the idle clock."""
+
+import concurrent.futures
+import errno
+import itertools
+import os
+
+import pytest
+from servers.capacity import Parallel, TimeShared
+from support.busy_stores import ManyKeys, busy_stores, duration, small_files  # noqa: F401
+from support.idle_clock import IDLE_CLOCK
+from support.loopback import Nodes
+from support.zcache import wait_for
+
+FOREVER = 1e6
+BACKGROUND = 48  # requests, with the option below
+CONNECTIONS = "--max-connections", "64"
+STALL_S = {"s3": 15, "gcs": 15, "hub": 15, "hdfs": 5}
+
+
+def is_download(request):
+    return ".jpg" in request.path or "op=OPEN" in request.path
+
+
+def downloads_cost(seconds):
+    return lambda request: seconds * is_download(request)
+
+
+def warm(m):
+    m.warm(timeout=600)
+
+
+@pytest.fixture(name="background")
+def background_jobs(busy):
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        yield pool.submit
+
+
+@pytest.mark.parametrize("store", STALL_S)
+def test_a_dead_server_is_noticed_after_the_stall_timeout(busy, store):
+    capacity, files, arrivals = busy.capacity(Parallel), small_files("d", 16), []
+    m = getattr(busy, store)(files, capacity)("--prefetch", "off", "--read-timeout", "20s")
+    os.listdir(m.join("d"))
+    capacity.cost = lambda _: arrivals.append(IDLE_CLOCK.now()) or FOREVER
+
+    def read(path):
+        with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+            m.read(path)
+
+    assert duration(read, *files) < 23
+    assert STALL_S[store] - 1 < arrivals[len(files)] - arrivals[0] < STALL_S[store] + 2
+
+
+@pytest.mark.parametrize("latency", [0.1, 1])
+@pytest.mark.parametrize("store", ["s3", "hdfs"])
+def test_a_stuck_connection_is_noticed_beside_working_ones(busy, background, store, latency):
+    capacity, files, arrivals = busy.capacity(Parallel), small_files("d", 400), []
+    m = getattr(busy, store)({**files, "stuck.jpg": bytes(77)}, capacity)("--prefetch", "off")
+
+    def cost(request):
+        if "stuck" in request.path or "length=77" in request.path:
+            arrivals.append(IDLE_CLOCK.now())
+            return FOREVER if len(arrivals) == 1 else latency
+        return latency
+
+    os.listdir(m)
+    capacity.cost = cost
+    stuck = background(m.read, "stuck.jpg")
+    for path in itertools.takewhile(lambda _: not stuck.done(), files):
+        m.read(path)
+    assert stuck.result() == bytes(77)
+    assert arrivals[1] - arrivals[0] < STALL_S[store] + 2
+
+
+@pytest.mark.parametrize("seconds", [FOREVER, 3], ids=["dead", "slow"])
+def test_reads_avoid_a_sick_datanode(busy, seconds):
+    sick, *healthy = busy.capacity(), busy.capacity(Parallel), busy.capacity(Parallel)
+    m = busy.hdfs(small_files("d", 600), sick, *healthy)(*CONNECTIONS)
+    sick.cost = lambda _: seconds
+    for capacity in healthy:
+        capacity.cost = lambda _: 0.2
+    took = duration(warm, m)
+    print(took, sick.requests)
+    assert took < 15
+
+
+@pytest.mark.parametrize(("store", "latency"), [("s3", 0.3), ("s3", 2), ("s3", 6), ("hdfs", 0.3), ("hdfs", 1.5)])
+def test_a_parallel_store_gets_all_connections(busy, store, latency):
+    """Only the first downloads of a mount are fewer."""
+    capacity, rounds = busy.capacity(Parallel), 8
+    m = getattr(busy, store)(small_files("d", rounds * BACKGROUND), capacity)(*CONNECTIONS)
+    capacity.cost = downloads_cost(latency)
+    took = duration(warm, m)
+    print(took / latency, capacity.peak)
+    assert took < (rounds + 3) * latency + 2
+
+
+@pytest.mark.parametrize("store", ["s3", "hdfs"])
+def test_a_fast_store_gets_all_connections_after_one_download(busy, background, store):
+    capacity = busy.capacity(Parallel)
+    m = getattr(busy, store)({**small_files("d", 100), "first": b"1"}, capacity)(*CONNECTIONS)
+    assert m.read("first") == b"1"
+    capacity.cost = downloads_cost(FOREVER)
+    job = background(warm, m)
+    try:
+        wait_for(lambda: capacity.waiting >= BACKGROUND, 0.4)
+    finally:
+        capacity.close()
+    job.result()
+
+
+def test_readers_of_a_slow_parallel_store_do_not_wait_for_each_other(busy):
+    capacity, files = busy.capacity(Parallel), small_files("d", 32)
+    m = busy.s3(files, capacity)("--prefetch", "off")
+    capacity.cost = downloads_cost(8)
+    assert duration(m.read, *files) < 12
+
+
+def test_a_store_that_becomes_slow_but_stays_parallel_keeps_its_connections(busy):
+    capacity, rounds, latency = busy.capacity(Parallel), 8, 6
+    m = busy.s3(small_files("d", 100 + rounds * BACKGROUND), capacity)(*CONNECTIONS)
+    capacity.cost = lambda request: latency * is_download(request) * (capacity.requests > 100)
+    took = duration(warm, m)
+    print(took / latency, capacity.peak)
+    assert took < (rounds + 3) * latency
+
+
+def test_slow_keys_do_not_hold_back_the_others(busy):
+    capacity = busy.capacity(Parallel)
+    m = busy.s3(small_files("d", 1000), capacity)(*CONNECTIONS)
+    capacity.cost = lambda request: 10 if "5.jpg" in request.path else 0.1
+    took = duration(warm, m)
+    print(took)
+    assert took < 36  # the hundred slow keys need three rounds
+
+
+@pytest.mark.parametrize("job", ["uploads", "copies"])
+def test_slow_writes_stay_parallel_beside_quick_reads(busy, background, job):
+    capacity, data, seconds = busy.capacity(Parallel), bytes(2 << 20), 20
+    files = small_files("d", 200) | {f"old/{i}.bin": data for i in range(24)}
+    m = busy.s3(files, capacity)("--writable", *CONNECTIONS)
+    capacity.cost = lambda request: seconds if request.command == "PUT" and ".bin" in request.path else 0.03
+
+    def save(i):
+        with open(m.join(f"{i}.bin"), "wb") as f:
+            f.write(data)
+            f.flush()
+            os.fsync(f.fileno())
+
+    if job == "uploads":
+        writes = background(duration, save, *range(24))
+    else:
+        writes = background(duration, lambda name: os.rename(m.join("old"), m.join(name)), "new")
+    wait_for(lambda: capacity.waiting >= 16)
+    assert duration(m.warm, "d") < seconds / 2
+    print(writes.result())
+    assert writes.result() < 2.5 * seconds  # a store's first copy is sent alone
+
+
+def test_a_full_link_stays_full(busy):
+    """Responses begin at once, and their bodies take longer than the stall timeout."""
+    link, piece, pieces, count, piece_s = busy.capacity(), 32 << 10, 8, 96, 0.05
+
+    class Shaped:
+        def __init__(self, out):
+            self.out = out
+
+        def write(self, data):
+            for at in range(0, len(data), piece):
+                link.work(piece_s * (len(data) >= piece))
+                self.out.write(data[at:at + piece])
+
+        def __getattr__(self, name):
+            return getattr(self.out, name)
+
+    def shape(request):
+        if not isinstance(request.wfile, Shaped):
+            request.wfile = Shaped(request.wfile)
+        return 0
+
+    capacity = busy.capacity(Parallel)
+    m = busy.s3({f"d/{i}": bytes(pieces * piece) for i in range(count)}, capacity)(*CONNECTIONS)
+    capacity.cost = shape
+    assert duration(warm, m) < 1.15 * count * pieces * piece_s
+    assert m.requests()["gets"] == count
+
+
+def test_an_outage_leaves_no_small_window_behind(busy, background):
+    capacity, rounds = busy.capacity(Parallel), 6
+    m = busy.s3({**small_files("d", rounds * BACKGROUND), "a.jpg": b"a", "b.jpg": b"b"}, capacity)(*CONNECTIONS)
+    assert m.read("a.jpg") == b"a"
+    capacity.cost = downloads_cost(FOREVER)
+    job = background(m.warm, "d")
+    wait_for(lambda: capacity.waiting > BACKGROUND)  # the first retries are stuck too
+    IDLE_CLOCK.wait(1)
+    capacity.cost = downloads_cost(0.1)
+    assert duration(m.read, "b.jpg") < 2
+    took = duration(lambda _: job.result(), None)
+    print(took)
+    assert took < STALL_S["s3"] + 3
+
+
+@pytest.mark.parametrize(("store", "cost"), [("s3", 0.5), ("hdfs", 0.15)])
+def test_a_reader_does_not_wait_behind_a_warming_job(busy, background, store, cost):
+    capacity, wanted = busy.capacity(), small_files("wanted", 3)
+    m = getattr(busy, store)(small_files("d", 150) | wanted, capacity)("--prefetch", "off")
+    os.listdir(m.join("wanted"))
+    capacity.cost = lambda _: cost
+    job = background(m.warm, "d")
+    wait_for(lambda: capacity.requests > 40)
+    waits = [duration(m.read, path) for path in wanted]
+    print(waits)
+    job.result()
+    assert max(waits) < STALL_S[store] / 2
+
+
+@pytest.mark.parametrize(("sources", "quick", "cost", "count"), [(4, 0, 0.5, 320), (1, 60, 0.5, 320), (4, 60, 0.125, 1000)])
+def test_sources_share_a_busy_server(busy, sources, quick, cost, count):
+    """The server becomes busy after `quick` requests, when the sources use all their connections."""
+    capacity = busy.capacity()
+    store = busy.enter_context(ManyKeys({k: v for i in range(sources)
+                                         for k, v in small_files(f"d{i}", count // sources).items()}))
+    capacity.limit(store.server)
+    m = busy.zc.mount([f"/d{i}=s3://bucket/d{i}" for i in range(sources)], *CONNECTIONS, server=store)
+    capacity.cost = lambda request: cost * is_download(request) * (capacity.requests > quick)
+    took = duration(m.warm, *(f"d{i}" for i in range(sources)))
+    print(took, m.requests()["gets"])
+    assert took < 1.3 * count * cost
+    assert m.requests()["gets"] <= 1.2 * count
+
+
+def test_a_time_shared_store_gets_each_request_once(busy):
+    """Requests that it gets together all end late, so no answer shows that it lives."""
+    capacity, count, cost = busy.capacity(TimeShared), 120, 1
+    m = busy.s3(small_files("d", count), capacity)()
+    capacity.cost = downloads_cost(cost)
+    took = duration(warm, m)
+    print(took, m.requests()["gets"])
+    assert took < 1.3 * count * cost
+    assert m.requests()["gets"] <= 1.2 * count
+
+
+def test_a_cluster_warms_from_three_busy_datanodes(busy):
+    capacities, count, cost = [busy.capacity() for _ in range(3)], 300, 0.25
+    mount, nodes = busy.hdfs(small_files("d", count), *capacities), Nodes(busy.zc)
+    mounts = [mount("--bind", nodes.address(i), "--node-name", f"n{i}", *["--join", nodes.address(1)] * (i > 1))
+              for i in range(1, 5)]
+    nodes.meet(*mounts)
+    for capacity in capacities:
+        capacity.cost = lambda _: cost
+    took = duration(lambda m: busy.zc.ok("warm", "--cluster", m.path), mounts[0])
+    print(took, [capacity.requests for capacity in capacities])
+    assert took < 1.3 * count * cost / len(capacities)
+    assert sum(capacity.requests for capacity in capacities) <= 1.2 * count
