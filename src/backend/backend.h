@@ -622,7 +622,7 @@ struct zc_backend {
     const _Atomic int64_t *paused_until_ns; /* see zc_backend_paused_until; may be NULL */
     /* The number of listing requests that the store answers in time (layers/overload.h). NULL: any. */
     const _Atomic unsigned *list_window;
-    struct zc_manifest *manifest;           /* see manifest.h; may be NULL */
+    struct zc_manifest *manifest; /* see manifest.h; may be NULL */
     struct zc_traits traits;
     uint64_t cut; /* GETs are best split at multiples of this offset; 0: no preference */
     bool tenant;  /* its credentials must not be used on behalf of other principals */

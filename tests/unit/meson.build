@@ -33,6 +33,7 @@ unit_tests = [
   ['backend', 'paging', [], [backend_dep]],
   ['backend/hub', 'hub', [], [source_dep]],
   ['backend/layers', 'congestion', [], [backend_dep]],
+  ['backend/layers', 'overload', [], [backend_dep]],
   ['backend/layers', 'limit', ['httptest.c', 'idle_clock.c', 'membackend.c', 'wraptest.c'], [backend_dep]],
   ['backend/layers', 'reissue', ['httptest.c', 'wraptest.c'], [backend_dep]],
   ['backend/layers', 'wrap', ['faulttest.c', 'httptest.c', 'idle_clock.c', 'membackend.c', 'wraptest.c'], [backend_dep]],

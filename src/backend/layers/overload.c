@@ -53,7 +53,7 @@ static void end_round(struct overload *o, struct overload_ticket t, const struct
 {
     o->round = o->started;
     bool queues = !undo_useless_cuts(o, t, s->ns) && s->ns > least_target_ns(t, s) / 4 &&
-                s->ns > grown_ns(o, s);
+                  s->ns > grown_ns(o, s);
     if (queues)
         o->window = proven_window(o, t, s);
     if (queues && o->window < t.position && t.position >= o->before.position) {
