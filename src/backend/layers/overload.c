@@ -3,6 +3,7 @@
 #include "backend/layers/overload.h"
 
 #define WINDOW_AFTER_TIMEOUT 2U /* so that one stuck connection does not block an operation */
+#define CAUTIOUS_REQUESTS 32U
 /* Reads share the store's queue with operations that have longer timeouts. */
 #define READ_TIMEOUT_NS (15 * ZC_NS_PER_S)
 #define FIRST_WAIT_NS (2 * ZC_NS_PER_S) /* the target for an operation's first requests */
@@ -12,7 +13,7 @@
 static unsigned window_for(unsigned position, int64_t wait_ns, int64_t target_ns)
 {
     double n = (double)position * (double)target_ns / (double)ZC_MAX(wait_ns, (int64_t)1);
-    return n >= OVERLOAD_UNLIMITED ? OVERLOAD_UNLIMITED : ZC_MAX((unsigned)(n + 0.5), 1U);
+    return n >= OVERLOAD_UNLIMITED ? OVERLOAD_UNLIMITED : ZC_MAX((unsigned)n, 1U);
 }
 
 /* Returns a quarter of the timeout, so that four nodes can start together. */
@@ -30,7 +31,10 @@ static int64_t grown_ns(const struct overload *o, const struct zc_silence *s)
 static unsigned proven_window(const struct overload *o, struct overload_ticket t,
                               const struct zc_silence *s)
 {
-    return window_for(t.position, s->ns, ZC_MAX(least_target_ns(t, s), grown_ns(o, s)));
+    int64_t target_ns = ZC_MAX(least_target_ns(t, s), grown_ns(o, s));
+    unsigned window = window_for(t.position, s->ns, target_ns);
+    /* Without rounding up, a small window could never grow on a very slow store. */
+    return s->ns < target_ns && t.number > o->cautious ? ZC_MAX(window, t.position + 1) : window;
 }
 
 /* Undoes cuts that have not shortened the waits: the store is slow for another reason than this
@@ -60,7 +64,7 @@ static void end_round(struct overload *o, struct overload_ticket t, const struct
         o->before.position = t.position;
         o->before.wait_ns = s->ns;
     }
-    if (t.position == 1)
+    if (t.position == 1 && t.number == o->started) /* no other request was in flight */
         o->base_ns = s->ns;
 }
 
@@ -77,7 +81,9 @@ void overload_ended(struct overload *o, struct overload_ticket t, const struct z
     o->running--;
     /* The answer to a later request would show that only this connection was stuck. */
     if (failed && silence->timed_out && t.number > o->answered) {
-        o->window = WINDOW_AFTER_TIMEOUT;
+        bool was_too_large = o->window == WINDOW_AFTER_TIMEOUT && t.number > o->round;
+        o->window = was_too_large || o->window == 1 ? 1 : WINDOW_AFTER_TIMEOUT;
+        o->cautious = o->started + CAUTIOUS_REQUESTS;
         o->silent = true;
         o->round = o->started;
         o->before.position = 0;

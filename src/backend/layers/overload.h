@@ -24,6 +24,7 @@ struct overload {
     bool silent;       /* the window was cut for a timeout, and no answer has come since */
     uint64_t started;  /* number of the last request */
     uint64_t round;    /* the requests with higher numbers belong to the current round */
+    uint64_t cautious; /* up to this request, windows are rounded down, because of a timeout */
     uint64_t answered; /* the highest number of an answered request */
     int64_t base_ns;   /* the wait that fewer requests would not shorten */
     /* The state before the last cuts, until they have shortened the waits; position 0: none. */

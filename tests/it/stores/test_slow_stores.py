@@ -216,7 +216,8 @@ def test_a_reader_does_not_wait_behind_a_warming_job(busy, background, store, co
     assert max(waits) < STALL_S[store] / 2
 
 
-@pytest.mark.parametrize(("sources", "quick", "cost", "count"), [(4, 0, 0.5, 320), (1, 60, 0.5, 320), (4, 60, 0.125, 1000)])
+@pytest.mark.parametrize(("sources", "quick", "cost", "count"),
+                         [(4, 0, 0.5, 320), (1, 60, 0.5, 320), (4, 60, 0.125, 1000)])
 def test_sources_share_a_busy_server(busy, sources, quick, cost, count):
     """The server becomes busy after `quick` requests, when the sources use all their connections."""
     capacity = busy.capacity()

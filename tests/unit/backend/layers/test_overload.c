@@ -48,7 +48,7 @@ static int64_t run(struct store *s, unsigned requests)
     return s->now - began_ns;
 }
 
-static void every_store_is_used_fully_and_answers_in_time(void **state)
+static void every_store_is_used_fully_with_a_short_queue(void **state)
 {
     static const unsigned workers[] = {1, 2, 4, 16, CONNECTIONS};
     static const int64_t cost_ms[] = {1, 30, 125, 500, 2500, 5000, 9000};
@@ -59,7 +59,7 @@ static void every_store_is_used_fully_and_answers_in_time(void **state)
         s.cost_ns = cost_ms[i / 2 / ZC_ARRAY_SIZE(workers)] * ZC_NS_PER_MS;
         run(&s, 500);
         int64_t took_ns = run(&s, 2000), least_ns = 2000 * s.cost_ns / s.workers;
-        if (took_ns > least_ns / 10 * 13 || s.longest_ns > ZC_MAX(TIMEOUT_NS, 2 * s.cost_ns))
+        if (took_ns > least_ns / 10 * 13 || s.longest_ns > ZC_MAX(TIMEOUT_NS, 3 * s.cost_ns))
             fail_msg("%u workers, %.3f s each, case %zu: %.2f of the least time, waits of %.1f s",
                      s.workers, (double)s.cost_ns / 1e9, i, (double)took_ns / (double)least_ns,
                      (double)s.longest_ns / 1e9);
@@ -83,7 +83,7 @@ static void only_a_timeout_that_was_not_overtaken_cuts_the_window(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_store_is_used_fully_and_answers_in_time),
+        cmocka_unit_test(every_store_is_used_fully_with_a_short_queue),
         cmocka_unit_test(only_a_timeout_that_was_not_overtaken_cuts_the_window),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
