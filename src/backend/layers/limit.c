@@ -43,6 +43,9 @@ struct limit {
     struct congestion congestion;
     _Atomic unsigned window; /* a copy of congestion.window for readers without the lock */
     struct overload overload[ZC_OP_N];
+    /* While an operation only times out, moved_ns at its first timeout; else 0. The answers to other
+       operations must not keep its requests queued. */
+    _Atomic int64_t silent_ns[ZC_OP_N];
     unsigned first_window;        /* of operations without an answer; 0 before any answer */
     _Atomic unsigned list_window; /* see zc_backend.list_window */
     struct zc_limit_clocks clocks;
@@ -77,7 +80,8 @@ static int64_t limit_still_ns(const struct limit_req *req)
 {
     const struct limit *l = limit_of(&req->base);
     const struct zc_progress *upload = req->base.in.progress;
-    int64_t ns = ZC_MAX(req->since_ns, atomic_load_explicit(&l->moved_ns, memory_order_relaxed));
+    int64_t silent_ns = atomic_load(&l->silent_ns[req->base.in.op]);
+    int64_t ns = ZC_MAX(req->since_ns, silent_ns ? silent_ns : atomic_load(&l->moved_ns));
     return upload ? ZC_MAX(ns, atomic_load(upload->source_ns)) : ns;
 }
 
@@ -92,8 +96,9 @@ static int64_t limit_late_ns(const struct limit_req *req)
     return in->deadline_ns ? ZC_MIN(at, in->deadline_ns) : at;
 }
 
-static void limit_moved(struct limit *l)
+static void limit_moved(struct limit *l, enum zc_op op)
 {
+    atomic_store_explicit(&l->silent_ns[op], 0, memory_order_relaxed);
     atomic_store_explicit(&l->moved_ns, zc_now_ns(), memory_order_relaxed);
 }
 
@@ -173,6 +178,8 @@ static void limit_judge_load(struct limit *l, const struct limit_req *req, bool 
 {
     const struct zc_req *in = &req->base.in;
     overload_ended(&l->overload[in->op], req->overload_ticket, &in->silence, !answered);
+    if (l->overload[in->op].silent && in->silence.timed_out && !l->silent_ns[in->op])
+        l->silent_ns[in->op] = ZC_MAX(atomic_load(&l->moved_ns), req->since_ns);
     if (answered && in->silence.timeout_ns)
         l->first_window =
             ZC_MAX(l->first_window, overload_first_window(req->overload_ticket, &in->silence));
@@ -365,7 +372,7 @@ static void limit_begin(struct zc_layer_req *base)
 
 static int limit_data(struct zc_layer_req *base, const void *p, size_t n)
 {
-    limit_moved(limit_of(base));
+    limit_moved(limit_of(base), base->in.op);
     return base->outer->data(base->outer, p, n);
 }
 
@@ -375,7 +382,7 @@ static void limit_done(struct zc_layer_req *base, int err)
     struct limit_req *req = limit_req_of(base);
     bool answered = err != -ECANCELED && !zc_error_is_retryable(err);
     if (answered)
-        limit_moved(l); /* an answer: the source is there */
+        limit_moved(l, base->in.op); /* an answer: the source is there */
     pthread_mutex_lock(&l->layer.lock);
     req->ended = true;
     if (err == -EAGAIN || answered)

@@ -4,6 +4,7 @@ busy one must still serve readers. All times are on the idle clock."""
 
 import concurrent.futures
 import errno
+import functools
 import itertools
 import os
 
@@ -28,6 +29,11 @@ def downloads_cost(seconds):
     return lambda request: seconds * is_download(request)
 
 
+def read_fails(m, path):
+    with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+        m.read(path)
+
+
 def warm(m):
     m.warm(timeout=600)
 
@@ -44,13 +50,21 @@ def test_a_dead_server_is_noticed_after_the_stall_timeout(busy, store):
     m = getattr(busy, store)(files, capacity)("--prefetch", "off", "--read-timeout", "20s")
     os.listdir(m.join("d"))
     capacity.cost = lambda _: arrivals.append(IDLE_CLOCK.now()) or FOREVER
-
-    def read(path):
-        with pytest.raises(OSError, match=os.strerror(errno.EIO)):
-            m.read(path)
-
-    assert duration(read, *files) < 23
+    assert duration(functools.partial(read_fails, m), *files) < 23
     assert STALL_S[store] - 1 < arrivals[len(files)] - arrivals[0] < STALL_S[store] + 2
+
+
+def test_reads_time_out_although_the_store_answers_lookups(busy, background):
+    capacity, files = busy.capacity(Parallel), small_files("d", 16)
+    m = busy.s3(files | {f"{i}/file": b"" for i in range(200)}, capacity)("--prefetch", "off", "--read-timeout", "40s")
+    os.listdir(m.join("d"))
+    capacity.cost = downloads_cost(FOREVER)
+    reads = background(duration, functools.partial(read_fails, m), *files)
+    for i in itertools.takewhile(lambda _: not reads.done(), range(200)):
+        busy.zc.ok("refresh", m.join(str(i)))
+        os.listdir(m.join(str(i)))
+        IDLE_CLOCK.wait(3)
+    assert reads.result() < 44
 
 
 @pytest.mark.parametrize("latency", [0.1, 1])
