@@ -33,15 +33,18 @@ void net_backlog_answered(struct net_backlog *b, const struct net_wait *w, int64
 int64_t net_backlog_moved_ns(struct net_backlog *b, const struct net_wait *w)
 {
     uint64_t server = backlog_server(w->url);
-    int64_t moved_ns = 0;
+    int64_t moved_ns = 0, last_sent_ns = 0;
     pthread_mutex_lock(&b->lock);
     for (size_t i = 0; i < ZC_MIN(b->count, (uint64_t)NET_BACKLOG_ANSWERS); i++) {
         const struct net_late_answer *a = &b->ring[i];
         int64_t waited_ns = a->at_ns - a->since_ns;
-        if (a->server == server && waited_ns >= w->timeout_ns / BACKLOG_LATE_SHARE &&
-            a->since_ns <= w->since_ns + waited_ns / BACKLOG_REORDER_SHARE)
+        if (a->server != server || waited_ns < w->timeout_ns / BACKLOG_LATE_SHARE)
+            continue;
+        last_sent_ns = ZC_MAX(last_sent_ns, a->since_ns);
+        if (a->since_ns <= w->since_ns + waited_ns / BACKLOG_REORDER_SHARE)
             moved_ns = ZC_MAX(moved_ns, a->at_ns);
     }
     pthread_mutex_unlock(&b->lock);
-    return moved_ns;
+    /* If a request that was sent even later has passed `w`, the server is slow but has no queue. */
+    return last_sent_ns >= moved_ns ? 0 : moved_ns;
 }

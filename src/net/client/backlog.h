@@ -35,7 +35,8 @@ struct net_wait {
 
 /* Records that the server has ended a wait. */
 void net_backlog_answered(struct net_backlog *b, const struct net_wait *w, int64_t now_ns);
-/* Returns when the server last answered a request that was queued ahead of `w`, or 0. */
+/* Returns when the server last answered a request that was queued ahead of `w`. Returns 0 if it
+ * never did, or if a request that was sent since then has had a late answer too. */
 int64_t net_backlog_moved_ns(struct net_backlog *b, const struct net_wait *w);
 
 #endif

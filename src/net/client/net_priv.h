@@ -129,8 +129,8 @@ struct zc_net {
     pthread_mutex_t lock;   /* covers `uploads` */
     struct zc_net *uploads; /* see zc_net_for_uploads; NULL until it is needed */
     struct net_ca_cache system_ca;
-    struct net_backlog
-        *backlog; /* own_backlog, or that of the client whose uploads this one sends */
+    /* Points to own_backlog, or to that of the client whose uploads this one sends. */
+    struct net_backlog *backlog;
     struct net_backlog own_backlog;
     struct net_loop loops[];
 };

@@ -7,6 +7,8 @@ import errno
 import functools
 import itertools
 import os
+import signal
+import subprocess
 
 import pytest
 from servers.capacity import Parallel, TimeShared
@@ -67,8 +69,7 @@ def test_reads_time_out_although_the_store_answers_lookups(busy, background):
     assert reads.result() < 44
 
 
-@pytest.mark.parametrize("latency", [0.1, 1])
-@pytest.mark.parametrize("store", ["s3", "hdfs"])
+@pytest.mark.parametrize(("store", "latency"), [("s3", 0.1), ("s3", 1), ("s3", 6), ("hdfs", 0.1), ("hdfs", 2)])
 def test_a_stuck_connection_is_noticed_beside_working_ones(busy, background, store, latency):
     capacity, files, arrivals = busy.capacity(Parallel), small_files("d", 400), []
     m = getattr(busy, store)({**files, "stuck.jpg": bytes(77)}, capacity)("--prefetch", "off")
@@ -85,7 +86,7 @@ def test_a_stuck_connection_is_noticed_beside_working_ones(busy, background, sto
     for path in itertools.takewhile(lambda _: not stuck.done(), files):
         m.read(path)
     assert stuck.result() == bytes(77)
-    assert arrivals[1] - arrivals[0] < STALL_S[store] + 2
+    assert arrivals[1] - arrivals[0] < STALL_S[store] + 1
 
 
 @pytest.mark.parametrize("seconds", [FOREVER, 3], ids=["dead", "slow"])
@@ -228,6 +229,25 @@ def test_a_reader_does_not_wait_behind_a_warming_job(busy, background, store, co
     print(waits)
     job.result()
     assert max(waits) < STALL_S[store] / 2
+
+
+@pytest.mark.parametrize("store", ["s3", "hdfs", "directory"])
+@pytest.mark.parametrize("end", ["interrupt", "unmount"])
+def test_a_warming_job_on_a_busy_store_ends_at_once(busy, store, end):
+    capacity = busy.capacity()
+    m = getattr(busy, store)(small_files("d", 400), capacity)()
+    capacity.cost = lambda _: 0.5
+    with subprocess.Popen([busy.zc.binary, "warm", m.path], env=busy.zc.env) as job:
+        wait_for(lambda: capacity.requests > 30)
+        began = IDLE_CLOCK.now()
+        if end == "interrupt":
+            job.send_signal(signal.SIGINT)
+        else:
+            assert m.umount().returncode == 0
+        assert job.wait(60) != 0
+    assert IDLE_CLOCK.now() - began < 3
+    wait_for(lambda: capacity.waiting == 0)
+    assert capacity.requests < 100
 
 
 @pytest.mark.parametrize(("sources", "quick", "cost", "count"),
