@@ -25,7 +25,7 @@
 
 #define LIMIT_REQUESTS 64
 #define LIMIT_TURN 32 /* requests that one turn of the pump starts */
-/* The overload window before the first download has ended. Quick metadata says nothing about the
+/* The overload window before any download has had a byte. Quick metadata says nothing about the
    disks or servers that have the data. */
 #define LIMIT_FIRST_GETS 8u
 
@@ -47,6 +47,7 @@ struct limit {
        operations must not keep its requests queued. */
     _Atomic int64_t silent_ns[ZC_OP_N];
     unsigned first_window;        /* of operations without an answer; 0 before any answer */
+    unsigned first_gets;          /* the same for downloads, from the first bytes of long ones */
     _Atomic unsigned list_window; /* see zc_backend.list_window */
     struct zc_limit_clocks clocks;
     struct zc_timed_wait queued; /* charged to one of `clocks` while a queue is not empty */
@@ -58,8 +59,10 @@ struct limit_req {
     bool background;
     bool late; /* waited for too long */
     bool ended;
+    bool has_data;
     unsigned ticket;  /* from congestion_started */
     int64_t since_ns; /* submission */
+    int64_t sent_ns;
     struct overload_ticket overload_ticket;
 };
 
@@ -146,7 +149,9 @@ static unsigned limit_overload_window(const struct limit *l, enum zc_op op)
     unsigned first = l->first_window ? l->first_window : OVERLOAD_UNLIMITED;
     if (l->overload[op].window)
         return l->overload[op].window;
-    return op == ZC_OP_GET ? ZC_MIN(first, LIMIT_FIRST_GETS) : first;
+    if (op != ZC_OP_GET)
+        return first;
+    return ZC_MAX(ZC_MIN(first, LIMIT_FIRST_GETS), l->first_gets);
 }
 
 /* Returns true if a request may start although the overload window is full. Locked. */
@@ -205,7 +210,8 @@ static struct limit_req *limit_next(struct limit *l)
     const struct zc_req *in = &req->base.in;
     bool bulk = in->op >= ZC_OP_WRITES && ZC_MAX(in->len, in->size) > ZC_MIB;
     zc_list_del(it);
-    req->ticket = congestion_started(&l->congestion, zc_now_ns());
+    req->sent_ns = zc_now_ns();
+    req->ticket = congestion_started(&l->congestion, req->sent_ns);
     req->overload_ticket = overload_started(&l->overload[in->op], bulk);
     l->running++;
     l->background += req->background;
@@ -370,9 +376,25 @@ static void limit_begin(struct zc_layer_req *base)
     limit_pump(l);
 }
 
+/* Widens the first window at the first byte of a long download, whose end may be far away. */
+static void limit_note_first_byte(struct limit *l, const struct limit_req *req)
+{
+    const struct zc_silence wait = {.ns = zc_now_ns() - req->sent_ns};
+    pthread_mutex_lock(&l->layer.lock);
+    l->first_gets = ZC_MAX(l->first_gets, overload_first_window(req->overload_ticket, &wait));
+    if (l->layer.net && !l->overload[ZC_OP_GET].window)
+        zc_layer_timer(&l->layer, 0, limit_on_place);
+    pthread_mutex_unlock(&l->layer.lock);
+}
+
 static int limit_data(struct zc_layer_req *base, const void *p, size_t n)
 {
-    limit_moved(limit_of(base), base->in.op);
+    struct limit *l = limit_of(base);
+    struct limit_req *req = limit_req_of(base);
+    limit_moved(l, base->in.op);
+    if (!req->has_data && base->in.op == ZC_OP_GET && base->in.len > ZC_MIB)
+        limit_note_first_byte(l, req);
+    req->has_data = true;
     return base->outer->data(base->outer, p, n);
 }
 

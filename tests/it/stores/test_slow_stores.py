@@ -12,6 +12,7 @@ import subprocess
 
 import pytest
 from servers.capacity import Parallel, TimeShared
+from servers.oddstore import Pattern
 from support.busy_stores import ManyKeys, busy_stores, duration, small_files  # noqa: F401
 from support.idle_clock import IDLE_CLOCK
 from support.loopback import Nodes
@@ -29,6 +30,32 @@ def is_download(request):
 
 def downloads_cost(seconds):
     return lambda request: seconds * is_download(request)
+
+
+class Shaped:
+    """A response stream in which each piece of a long body is followed by a request to the capacity `link`."""
+
+    def __init__(self, out, link, piece):
+        self.out, self.link, self.piece = out, link, piece
+
+    def write(self, data):
+        for at in range(0, len(data), self.piece):
+            self.out.write(data[at:at + self.piece])
+            if len(data) >= self.piece:
+                self.link.serve(None)
+
+    def __getattr__(self, name):
+        return getattr(self.out, name)
+
+
+def shaped_by(link, piece):
+    """Returns a cost function with which responses begin at once, and are Shaped."""
+    def cost(request):
+        if not isinstance(request.wfile, Shaped):
+            request.wfile = Shaped(request.wfile, link, piece)
+        return 0
+
+    return cost
 
 
 def read_fails(m, path):
@@ -126,6 +153,20 @@ def test_a_fast_store_gets_all_connections_after_one_download(busy, background, 
     job.result()
 
 
+def test_a_fast_store_gets_all_connections_before_a_long_download_ends(busy, background):
+    """The first bytes of each response come at once, and the others never."""
+    capacity, link = busy.capacity(Parallel), busy.capacity(Parallel)
+    m = busy.s3({f"d/{i}.jpg": Pattern(2 << 20) for i in range(BACKGROUND)}, capacity)(*CONNECTIONS)
+    capacity.cost, link.cost = shaped_by(link, 1 << 20), lambda _: FOREVER
+    job, began = background(warm, m), IDLE_CLOCK.now()
+    try:
+        wait_for(lambda: link.waiting >= BACKGROUND or IDLE_CLOCK.now() > began + 10)
+        assert link.waiting >= BACKGROUND
+    finally:
+        link.close()
+    job.result()
+
+
 def test_readers_of_a_slow_parallel_store_do_not_wait_for_each_other(busy):
     capacity, files = busy.capacity(Parallel), small_files("d", 32)
     m = busy.s3(files, capacity)("--prefetch", "off")
@@ -178,26 +219,9 @@ def test_a_full_link_stays_full(busy):
     """Responses begin at once, and their bodies take longer than the stall timeout."""
     link, piece, pieces, count, piece_s = busy.capacity(), 32 << 10, 8, 96, 0.05
 
-    class Shaped:
-        def __init__(self, out):
-            self.out = out
-
-        def write(self, data):
-            for at in range(0, len(data), piece):
-                link.work(piece_s * (len(data) >= piece))
-                self.out.write(data[at:at + piece])
-
-        def __getattr__(self, name):
-            return getattr(self.out, name)
-
-    def shape(request):
-        if not isinstance(request.wfile, Shaped):
-            request.wfile = Shaped(request.wfile)
-        return 0
-
     capacity = busy.capacity(Parallel)
     m = busy.s3({f"d/{i}": bytes(pieces * piece) for i in range(count)}, capacity)(*CONNECTIONS)
-    capacity.cost = shape
+    capacity.cost, link.cost = shaped_by(link, piece), lambda _: piece_s
     assert duration(warm, m) < 1.15 * count * pieces * piece_s
     assert m.requests()["gets"] == count
 
