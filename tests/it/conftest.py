@@ -57,7 +57,7 @@ WAITING = ("test_cluster", "test_lost_responses.py", "test_gateway.py", "test_me
 SHORT = ("test_errors.py", "test_credentials_wrong.py", "test_mount.py", "test_names.py")  # come last
 SPREAD = ("test_cluster.py", "test_cluster_prefetch.py", "test_upgrade.py", "test_lost_responses.py",
           "test_failing_stores.py", "test_write_conflicts.py", "test_differential.py::test_all",
-          "test_preempted_training.py", *SHORT)
+          "test_preempted_training.py", "test_overload.py", "test_slow_stores.py", *SHORT)
 HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_router", "hdfs_secure", "secure_pair"}
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 

@@ -18,6 +18,8 @@ from support.idle_clock import IDLE_CLOCK
 from support.loopback import Nodes
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.slow
+
 FOREVER = 1e6
 BACKGROUND = 48  # requests, with the option below
 CONNECTIONS = "--max-connections", "64"
