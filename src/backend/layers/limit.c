@@ -48,6 +48,7 @@ struct limit {
     _Atomic int64_t silent_ns[ZC_OP_N];
     unsigned first_window;        /* of operations without an answer; 0 before any answer */
     unsigned first_gets;          /* the same for downloads, from the first bytes of long ones */
+    unsigned first_bytes;         /* long downloads that have had data before any download ended */
     _Atomic unsigned list_window; /* see zc_backend.list_window */
     struct zc_limit_clocks clocks;
     struct zc_timed_wait queued; /* charged to one of `clocks` while a queue is not empty */
@@ -185,9 +186,10 @@ static void limit_judge_load(struct limit *l, const struct limit_req *req, bool 
     overload_ended(&l->overload[in->op], req->overload_ticket, &in->silence, !answered);
     if (l->overload[in->op].silent && in->silence.timed_out && !l->silent_ns[in->op])
         l->silent_ns[in->op] = ZC_MAX(atomic_load(&l->moved_ns), req->since_ns);
-    if (answered && in->silence.timeout_ns)
-        l->first_window =
-            ZC_MAX(l->first_window, overload_first_window(req->overload_ticket, &in->silence));
+    if (answered && in->silence.timeout_ns) {
+        unsigned served = overload_served(&l->overload[in->op], req->overload_ticket);
+        l->first_window = ZC_MAX(l->first_window, overload_first_window(served, in->silence.ns));
+    }
     if (in->op == ZC_OP_LIST)
         atomic_store(&l->list_window, limit_overload_window(l, ZC_OP_LIST));
 }
@@ -379,11 +381,13 @@ static void limit_begin(struct zc_layer_req *base)
 /* Widens the first window at the first byte of a long download, whose end may be far away. */
 static void limit_note_first_byte(struct limit *l, const struct limit_req *req)
 {
-    const struct zc_silence wait = {.ns = zc_now_ns() - req->sent_ns};
     pthread_mutex_lock(&l->layer.lock);
-    l->first_gets = ZC_MAX(l->first_gets, overload_first_window(req->overload_ticket, &wait));
-    if (l->layer.net && !l->overload[ZC_OP_GET].window)
-        zc_layer_timer(&l->layer, 0, limit_on_place);
+    if (!l->overload[ZC_OP_GET].window) {
+        unsigned window = overload_first_window(++l->first_bytes, zc_now_ns() - req->sent_ns);
+        l->first_gets = ZC_MAX(l->first_gets, window);
+        if (l->layer.net)
+            zc_layer_timer(&l->layer, 0, limit_on_place);
+    }
     pthread_mutex_unlock(&l->layer.lock);
 }
 

@@ -72,7 +72,12 @@ struct overload_ticket overload_started(struct overload *o, bool bulk)
 {
     o->started++;
     o->running++;
-    return (struct overload_ticket){o->started, o->running, bulk};
+    return (struct overload_ticket){o->started, o->answers, o->running, bulk};
+}
+
+unsigned overload_served(const struct overload *o, struct overload_ticket t)
+{
+    return (unsigned)ZC_MIN(o->answers - t.answers, (uint64_t)t.position);
 }
 
 void overload_ended(struct overload *o, struct overload_ticket t, const struct zc_silence *silence,
@@ -94,16 +99,19 @@ void overload_ended(struct overload *o, struct overload_ticket t, const struct z
     if (!o->answered || silence->ns < o->base_ns)
         o->base_ns = silence->ns;
     bool overtaken = t.number < o->answered;
-    unsigned proven = proven_window(o, t, silence);
     o->answered = ZC_MAX(o->answered, t.number);
-    o->window = ZC_MAX(o->window, proven);
-    if (t.number > o->round || (!overtaken && proven < t.position))
+    o->answers++;
+    /* Requests that start together reach the store in any order. */
+    struct overload_ticket in_queue = t;
+    in_queue.position = overload_served(o, t);
+    o->window = ZC_MAX(o->window, proven_window(o, in_queue, silence));
+    if (t.number > o->round || (!overtaken && proven_window(o, t, silence) < t.position))
         end_round(o, t, silence);
 }
 
-unsigned overload_first_window(struct overload_ticket t, const struct zc_silence *silence)
+unsigned overload_first_window(unsigned served, int64_t wait_ns)
 {
-    if (silence->ns <= FAST_NS)
+    if (wait_ns <= FAST_NS)
         return OVERLOAD_UNLIMITED;
-    return ZC_MAX(window_for(t.position, silence->ns, FIRST_WAIT_NS), WINDOW_AFTER_TIMEOUT);
+    return ZC_MAX(window_for(served, wait_ns, FIRST_WAIT_NS), WINDOW_AFTER_TIMEOUT);
 }

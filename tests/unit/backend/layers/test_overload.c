@@ -80,11 +80,25 @@ static void only_a_timeout_that_was_not_overtaken_cuts_the_window(void **state)
     assert_true(o.window > 1024);
 }
 
+static void the_order_of_arrival_does_not_change_the_first_window(void **state)
+{
+    const struct zc_silence one_request = {ZC_NS_PER_S / 2, TIMEOUT_NS};
+    for (unsigned first = 0; first < FIRST_WINDOW; first++) {
+        struct overload o = {0};
+        struct overload_ticket tickets[FIRST_WINDOW];
+        for (unsigned i = 0; i < FIRST_WINDOW; i++)
+            tickets[i] = overload_started(&o, false);
+        overload_ended(&o, tickets[first], &one_request, false);
+        assert_int_equal(o.window, TIMEOUT_NS / 4 / one_request.ns);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_store_is_used_fully_with_a_short_queue),
         cmocka_unit_test(only_a_timeout_that_was_not_overtaken_cuts_the_window),
+        cmocka_unit_test(the_order_of_arrival_does_not_change_the_first_window),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
