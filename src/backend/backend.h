@@ -486,6 +486,7 @@ struct zc_req {
     struct zc_latest *latest;       /* PUT, APPEND; may be NULL */
 
     bool after_timeout;    /* an earlier attempt has timed out; set by retry.c */
+    bool patient;          /* and the store has been silent since then; set by limit.c */
     bool health_check;     /* LIST: the result is unused, and the request must reach the store */
     bool extends_manifest; /* LIST: the request has no result; see manifest.h */
     struct zc_locator *locator; /* GET; may be NULL */
@@ -519,6 +520,14 @@ struct zc_req {
     _Atomic bool recalled;    /* set by zc_backend_recall */
     void *priv[ZC_LAYERS];    /* private state of each layer, the store first; NULL at submission */
 };
+
+/* Returns the stall timeout of one of the request's transfers, which is usually usual_ns. A store that
+ * has answered nothing may have a long queue, which every further attempt would lengthen. */
+static inline int64_t zc_req_transfer_stall_ns(const struct zc_req *req, int64_t usual_ns)
+{
+    int64_t ns = req->patient ? 2 * usual_ns : usual_ns;
+    return req->stall_ns ? ZC_MIN(ns, req->stall_ns) : ns;
+}
 
 /* The statistics of one source. */
 #define ZC_BACKEND_STATS(S)                                                                        \

@@ -377,7 +377,6 @@ static void call_set_body(struct http_call *c)
 static void call_reset(struct http_call *c, const char *url)
 {
     const struct zc_req *req = c->op->req;
-    int64_t stall_ns = call_stall_ns(c);
     s3_keys_unref(zc_steal_ptr(&c->keys));
     call_truncate(&c->headers, c->common_headers);
     zc_buf_reset(&c->response_headers);
@@ -392,7 +391,7 @@ static void call_reset(struct http_call *c, const char *url)
         .method = call_method(c),
         .tls = &c->op->store->tls,
         .expect = c->kind == HTTP_CALL_DOWNLOAD ? req->len : c->kind == HTTP_CALL_LIST,
-        .stall_ns = req->stall_ns ? ZC_MIN(stall_ns, req->stall_ns) : stall_ns,
+        .stall_ns = zc_req_transfer_stall_ns(req, call_stall_ns(c)),
         .silence = &c->op->req->silence,
         .steady = !http_call_writes(c),
         .deadline_ns = req->deadline_ns,

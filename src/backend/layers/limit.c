@@ -43,6 +43,7 @@ struct limit {
     struct congestion congestion;
     _Atomic unsigned window; /* a copy of congestion.window for readers without the lock */
     struct overload overload[ZC_OP_N];
+    bool long_waits[ZC_OP_N]; /* the last answer took more than half of the usual stall timeout */
     /* While an operation only times out, moved_ns at its first timeout; else 0. The answers to other
        operations must not keep its requests queued. */
     _Atomic int64_t silent_ns[ZC_OP_N];
@@ -187,6 +188,7 @@ static void limit_judge_load(struct limit *l, const struct limit_req *req, bool 
     if (l->overload[in->op].silent && in->silence.timed_out && !l->silent_ns[in->op])
         l->silent_ns[in->op] = ZC_MAX(atomic_load(&l->moved_ns), req->since_ns);
     if (answered && in->silence.timeout_ns) {
+        l->long_waits[in->op] = in->silence.ns > in->silence.timeout_ns / (in->patient ? 4 : 2);
         unsigned served = overload_served(&l->overload[in->op], req->overload_ticket);
         l->first_window = ZC_MAX(l->first_window, overload_first_window(served, in->silence.ns));
     }
@@ -209,7 +211,8 @@ static struct limit_req *limit_next(struct limit *l)
     if (!it)
         return NULL;
     struct limit_req *req = zc_list_entry(it, struct limit_req, link);
-    const struct zc_req *in = &req->base.in;
+    struct zc_req *in = &req->base.in;
+    in->patient = l->long_waits[in->op] || (in->after_timeout && l->overload[in->op].silent);
     bool bulk = in->op >= ZC_OP_WRITES && ZC_MAX(in->len, in->size) > ZC_MIB;
     zc_list_del(it);
     req->sent_ns = zc_now_ns();

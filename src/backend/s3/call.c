@@ -103,7 +103,7 @@ static int64_t call_stall_ns(const struct s3_call *c)
     int64_t most = c->key ? CALL_STALL_NS : CALL_LIST_STALL_NS;
     if (s3_call_writes(c))
         most = c->slow ? CALL_SLOW_STALL_NS : CALL_WRITE_STALL_NS;
-    return c->req->stall_ns ? ZC_MIN(most, c->req->stall_ns) : most;
+    return zc_req_transfer_stall_ns(c->req, most);
 }
 
 /* ---- newer keys ---- */

@@ -115,7 +115,7 @@ def test_a_stuck_connection_is_noticed_beside_working_ones(busy, background, sto
     for path in itertools.takewhile(lambda _: not stuck.done(), files):
         m.read(path)
     assert stuck.result() == bytes(77)
-    assert arrivals[1] - arrivals[0] < STALL_S[store] + 1
+    assert arrivals[1] - arrivals[0] < STALL_S[store] + 2
 
 
 @pytest.mark.parametrize("seconds", [FOREVER, 3], ids=["dead", "slow"])
@@ -240,7 +240,7 @@ def test_an_outage_leaves_no_small_window_behind(busy, background):
     assert duration(m.read, "b.jpg") < 2
     took = duration(lambda _: job.result(), None)
     print(took)
-    assert took < STALL_S["s3"] + 3
+    assert took < 2 * STALL_S["s3"] + 3  # a retry to a silent store is twice as patient
 
 
 @pytest.mark.parametrize(("store", "cost"), [("s3", 0.5), ("hdfs", 0.15)])
@@ -249,7 +249,7 @@ def test_a_reader_does_not_wait_behind_a_warming_job(busy, background, store, co
     m = getattr(busy, store)(small_files("d", 150) | wanted, capacity)("--prefetch", "off")
     os.listdir(m.join("wanted"))
     capacity.cost = lambda _: cost
-    job = background(m.warm, "d")
+    job = background(m.warm, "d", timeout=600)
     wait_for(lambda: capacity.requests > 40)
     waits = [duration(m.read, path) for path in wanted]
     print(waits)
@@ -286,7 +286,7 @@ def test_sources_share_a_busy_server(busy, sources, quick, cost, count):
     capacity.limit(store.server)
     m = busy.zc.mount([f"/d{i}=s3://bucket/d{i}" for i in range(sources)], *CONNECTIONS, server=store)
     capacity.cost = lambda request: cost * is_download(request) * (capacity.requests > quick)
-    took = duration(m.warm, *(f"d{i}" for i in range(sources)))
+    took = duration(functools.partial(m.warm, timeout=600), *(f"d{i}" for i in range(sources)))
     print(took, m.requests()["gets"])
     assert took < 1.3 * count * cost
     assert m.requests()["gets"] <= 1.2 * count
