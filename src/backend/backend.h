@@ -486,7 +486,7 @@ struct zc_req {
     struct zc_latest *latest;       /* PUT, APPEND; may be NULL */
 
     bool after_timeout;    /* an earlier attempt has timed out; set by retry.c */
-    bool patient;          /* and the store has been silent since then; set by limit.c */
+    bool patient;          /* the store is silent or answers very late; set by limit.c */
     bool health_check;     /* LIST: the result is unused, and the request must reach the store */
     bool extends_manifest; /* LIST: the request has no result; see manifest.h */
     struct zc_locator *locator; /* GET; may be NULL */
@@ -521,8 +521,8 @@ struct zc_req {
     void *priv[ZC_LAYERS];    /* private state of each layer, the store first; NULL at submission */
 };
 
-/* Returns the stall timeout of one of the request's transfers, which is usually usual_ns. A store that
- * has answered nothing may have a long queue, which every further attempt would lengthen. */
+/* Returns the stall timeout of one of the request's transfers, which is normally usual_ns. A
+ * silent or very late store may have a long queue, which every further attempt would lengthen. */
 static inline int64_t zc_req_transfer_stall_ns(const struct zc_req *req, int64_t usual_ns)
 {
     int64_t ns = req->patient ? 2 * usual_ns : usual_ns;
