@@ -4,22 +4,13 @@
 import contextlib
 import http.client
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import ThreadingHTTPServer
 
+from .quiet_handler import QuietHandler
 from .s3 import free_port
 
 
-class Request(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def log_message(self, *_):
-        """Logs nothing."""
-
-    def handle(self):
-        with contextlib.suppress(ConnectionError):
-            super().handle()
-
+class Request(QuietHandler):
     def serve(self):
         with self.server.lock:
             foreign = self.server.filter(self)
