@@ -101,8 +101,11 @@ static bool listing_leave(struct listing *l, const char *last)
     if (leave) {
         struct vfs_list_position at = {l->token, l->come, l->began_ns};
         listing_expire_doubtful(d, last);
-        vfs_bookmark_set(d, l->req.path, &at);
+        if (!d->torn && vfs_changes_now(d) == d->list_log_position)
+            vfs_bookmark_set(d, l->req.path, &at);
+        vfs_order_unref(zc_steal_ptr(&d->partial_order));
         vfs_list_finish(d);
+        vfs_dir_clear_seen(d);
     }
     pthread_mutex_unlock(&d->lock);
     if (leave)

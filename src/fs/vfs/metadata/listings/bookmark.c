@@ -7,9 +7,7 @@
  */
 #include "fs/vfs/metadata/listings/bookmark.h"
 
-#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
 
 #include <string.h>
@@ -37,22 +35,19 @@ void vfs_bookmark_drop(struct vfs_dir *d)
 void vfs_bookmark_set(struct vfs_dir *d, const char *path, const struct vfs_list_position *at)
 {
     zc_assert_locked(&d->lock);
-    bool changed = d->torn || vfs_changes_now(d) != d->list_log_position;
-    struct vfs_bookmark *b = changed ? NULL : malloc(sizeof(*b) + d->n);
-    if (b) {
-        *b = (struct vfs_bookmark){.at = *at,
-                                   .path = strdup(path),
-                                   .order = zc_steal_ptr(&d->partial_order),
-                                   .oldest_ns = d->list_oldest_ns,
-                                   .n = d->n};
-        b->at.token = strdup(at->token);
-        for (uint32_t i = 0; i < d->n; i++)
-            b->marks[i] = d->entries[i].flags & (VFS_SEEN | VFS_ORDERED);
-    }
-    vfs_order_unref(zc_steal_ptr(&d->partial_order));
-    vfs_dir_clear_seen(d);
+    struct vfs_bookmark *b = malloc(sizeof(*b) + d->n);
+    if (!b)
+        return;
+    *b = (struct vfs_bookmark){.at = *at,
+                               .path = strdup(path),
+                               .order = zc_steal_ptr(&d->partial_order),
+                               .oldest_ns = d->list_oldest_ns,
+                               .n = d->n};
+    b->at.token = strdup(at->token);
+    for (uint32_t i = 0; i < d->n; i++)
+        b->marks[i] = d->entries[i].flags & (VFS_SEEN | VFS_ORDERED);
     d->bookmark = b;
-    if (b && (!b->path || !b->at.token))
+    if (!b->path || !b->at.token)
         vfs_bookmark_drop(d);
 }
 

@@ -12,8 +12,8 @@ struct vfs_list_position {
     int64_t began_ns; /* when the store made the oldest page, relative to zc_vfs.start_ns */
 };
 
-/* Removes the marks and the readdir order of the listing in progress from d, and keeps them with a
- * copy of `at`, unless the directory has changed since the listing began. `path` was listed. */
+/* Saves a copy of `at` and the entries' marks for the listing of `path` that is about to stop, and
+ * takes over d->partial_order. Without memory, there is no bookmark. */
 void vfs_bookmark_set(struct vfs_dir *d, const char *path, const struct vfs_list_position *at);
 /* Notes that a lookup has found an entry, which must stay even if the earlier pages lack it. */
 void vfs_bookmark_confirm(struct vfs_dir *d, uint32_t index);
