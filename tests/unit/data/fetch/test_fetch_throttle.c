@@ -4,7 +4,7 @@
 #include "data/fetch/throttle.h"
 #include "unit.h"
 
-#define STEP_NS (ZC_NS_PER_MS / 4) /* a download wastes the rest of its last step */
+#define STEP_NS INT64_C(250000) /* a download wastes the rest of its last step */
 #define SLOTS 128
 #define PREFETCH_MAX 32U
 #define FILE_BYTES 100000
