@@ -44,6 +44,7 @@ struct job {
     double buffer_ms;       /* of the link */
     double stream_mb;       /* per second and connection; 0: unlimited */
     double stall_ms;        /* the mean wait for a processor */
+    double connect_ms;      /* for which each new connection occupies the daemon */
     double step_ms;         /* computation after each batch */
     double on_peers; /* the share of files that peers have; their prefetch ends without data */
     double later_latency, later_link; /* factors that apply after a quarter of the epoch */
@@ -143,10 +144,12 @@ static double later(const struct world *w, double factor)
 static void request(struct world *w, struct file *f, bool prefetch)
 {
     double wait_ms = f->latency_ms * later(w, w->job.later_latency);
-    if (w->idle_connections)
+    if (w->idle_connections) {
         w->idle_connections--;
-    else if (w->job.tls)
-        wait_ms += 2 * w->job.latency_ms;
+    } else {
+        wait_ms += w->job.tls ? 2 * w->job.latency_ms : 0;
+        w->runs_from_ms = fmax(w->runs_from_ms, w->now_ms) + w->job.connect_ms;
+    }
     f->requested = true;
     f->prefetch = prefetch;
     w->prefetches += prefetch;
@@ -319,6 +322,7 @@ static const struct job jobs[] = {
     {"mixed sizes", 4, 12, 150, IDLE, 1.1, .sizes = 2.2, .stream_mb = 80},
     {"mixed sizes, near", 4, 100, 20, IDLE, 1.1, .sizes = 1.5, .scatter = 0.3, .stream_mb = 80},
     {"busy processors", 8, 100, 30, IDLE, 1.1, .stall_ms = 20},
+    {"slow setup of connections", 8, 100, 30, IDLE, 1.1, .stall_ms = 2, .connect_ms = 10},
     {"very busy processors", 8, 100, 20, IDLE, 1.15, .sizes = 1, .scatter = 0.3, .stall_ms = 60},
     {"chunks on slow connections", 4, 6000, 20, 0.05, 1.15, .files = 500, .sizes = 0.3,
      .scatter = 0.3, .stream_mb = 80},

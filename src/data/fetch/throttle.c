@@ -13,10 +13,12 @@
 /* Evidence lasts for so many reads per prefetch that it took, which bounds the cost of new evidence. */
 #define THROTTLE_LIFETIME 12U
 #define THROTTLE_LIFETIME_MAX 768U
+#define THROTTLE_DOUBT 16U /* doubtful evidence ages so many times as fast */
+#define THROTTLE_FAR 4U    /* the ratio that causes doubt, and by which a repetition reduces it */
 
 void fetch_throttle_init(struct fetch_throttle *t)
 {
-    *t = (struct fetch_throttle){0};
+    *t = (struct fetch_throttle){.doubt = THROTTLE_DOUBT};
     pthread_mutex_init(&t->lock, NULL);
 }
 
@@ -54,6 +56,21 @@ static double throttle_known_capacity(const struct throttle_sample *alone)
     return throttle_in_flight(alone) * ZC_MAX(alone->wait_ns / (alone->body_ns + 1), 1.0);
 }
 
+/* Evidence ages faster if the link is known to carry far more, because a stall of the daemon is then
+ * the likelier cause. Each repetition reduces that doubt: a full link delivers tiny bodies at once. */
+static void throttle_age_evidence(struct fetch_throttle *t)
+{
+    zc_assert_locked(&t->lock);
+    bool doubtful =
+        throttle_known_capacity(&t->alone) > THROTTLE_FAR * throttle_in_flight(&t->beside);
+    t->lifetime -= ZC_MIN(doubtful ? t->doubt : 1, t->lifetime);
+    if (t->lifetime > 0)
+        return;
+    if (doubtful && throttle_link_is_full(t))
+        t->doubt = ZC_MAX(t->doubt / THROTTLE_FAR, 1U);
+    t->beside = (struct throttle_sample){0};
+}
+
 /* Adds a reader's complete download to its sample. */
 static void throttle_record(struct fetch_throttle *t, const struct throttle_download *d)
 {
@@ -70,9 +87,11 @@ static void throttle_record(struct fetch_throttle *t, const struct throttle_down
     s->body_ns = kept * s->body_ns + (double)(t->changed_ns - d->first_byte_ns);
     s->load.reads = kept * s->load.reads + reads;
     s->load.prefetches = kept * s->load.prefetches + prefetches;
-    if (is_alone && (t->lifetime == 0 || --t->lifetime == 0))
-        t->beside = (struct throttle_sample){0};
+    if (is_alone && t->beside.downloads > 0)
+        throttle_age_evidence(t);
     t->growth = throttle_link_is_full(t) ? 0 : t->growth + !is_alone;
+    if (t->growth > THROTTLE_MEMORY)
+        t->doubt = THROTTLE_DOUBT;
 }
 
 /* Changes the number of downloads in flight of d's kind. */

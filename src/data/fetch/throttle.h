@@ -49,6 +49,7 @@ struct fetch_throttle {
     int64_t changed_ns;
     struct throttle_sample alone, beside;
     unsigned lifetime; /* of `beside`: the downloads that readers may still make alone */
+    unsigned doubt;    /* see throttle_age_evidence */
     double growth;     /* of the limit, since the link last counted as full */
 };
 
