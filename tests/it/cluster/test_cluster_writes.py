@@ -22,7 +22,7 @@ from support.zcache import Mount, Zcache, wait_for
 def make(zc: Zcache, work: str, idle_clock: IdleClock) -> Iterator[Callable[..., Cluster]]:
     """make(kind, nodes) -> a cluster over an empty, writable source, whose nodes are not started yet.
 
-    A writer waits for the other nodes for half a second at most, so the nodes run on the idle clock."""
+    A writer waits for the other nodes for three seconds at most, so the nodes run on the idle clock."""
     made = []
 
     def build(kind: str, n: int, *options: str) -> Cluster:

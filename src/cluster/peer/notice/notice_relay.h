@@ -21,8 +21,8 @@
 
 struct peer_relay;
 
-/* Returns how long a round of notices waits for any node, which allows for a new connection to
- * each. A relay waits no longer, because a writer asks the remaining nodes itself. */
+/* Returns how long a relay's round waits for the nodes, which allows for a new connection to each.
+ * A writer asks the remaining nodes itself. */
 static inline int64_t peer_round_timeout_ns(struct zc_cluster *cluster)
 {
     return (500 + 2 * (int64_t)zc_cluster_count(cluster)) * ZC_NS_PER_MS;

@@ -5,10 +5,10 @@
  * Changes are batched into rounds, one at a time, and a writer waits for the end of its round. In a
  * large cluster, a round first goes to a relay (notice_relay.h). The sender then notifies each node
  * that has not acknowledged through the relay: in a small cluster all nodes, and otherwise earlier
- * releases and nodes that the relay does not know or reach. A round ends when they have responded.
- * It waits peer_round_timeout_ns for any node, and NOTIFY_PATIENCE_NS for one that gossip considers
- * alive, which is probably only short of CPU time. Rounds without a relay are paced, so that a node
- * receives at most a few hundred notices per second even if all nodes write constantly.
+ * releases and nodes that the relay does not know or reach. A round ends when they have responded,
+ * or after NOTIFY_PATIENCE_NS. Gossip does not shorten that wait, because it also suspects a node
+ * that has only paused. Rounds without a relay are paced, so that a node receives at most a few
+ * hundred notices per second even if all nodes write constantly.
  *
  * A node that misses the deadline is retried, but writers do not wait for it until it responds or
  * restarts. Its missed changes are accumulated in one notice. A node that gossip has declared dead
@@ -91,7 +91,6 @@ struct peer_tell {
     struct notify_node **nodes; /* indexed by zc_cluster_node.index */
     unsigned n_nodes;
     unsigned n_awaited; /* nodes whose response the round still waits for */
-    int64_t check_ns;   /* when the round next looks for nodes that it should give up */
     int64_t end_ns;     /* deadline of the current round */
     int64_t next_ns;    /* earliest start of the next round */
     int64_t retry_ns;   /* when a round is due to resend missed changes; 0: never */
@@ -391,7 +390,6 @@ static void notify_directly(struct peer_tell *t, int64_t now_ns)
         notify_retry_at(t, now_ns + NOTIFY_RETRY_NS);
     if (fresh.len && !t->relays_tried)
         t->next_ns = now_ns + ZC_MIN(zc_cluster_count(c), NOTIFY_DIRECT_NODES) * NOTIFY_GAP_NS;
-    t->check_ns = now_ns + peer_round_timeout_ns(c);
     t->end_ns = now_ns + NOTIFY_PATIENCE_NS;
 }
 
@@ -486,28 +484,23 @@ static void notify_round(struct peer_tell *t, int64_t now_ns)
         notify_directly(t, now_ns);
 }
 
-/* Stops waiting for the silent nodes that gossip does not consider alive, or for all of them at the
- * round's deadline. They are marked as late. */
-static void notify_time_out(struct peer_tell *t, int64_t now_ns)
+/* Stops waiting for the silent nodes, and marks them as late. */
+static void notify_time_out(struct peer_tell *t)
 {
     for (unsigned i = 0; i < t->n_nodes; i++) {
         struct notify_node *n = t->nodes[i];
         struct zc_cluster_node node;
         if (!n || !n->awaited)
             continue;
-        bool is_member = zc_cluster_find(t->p->cfg.cluster, n->id, &node);
-        if (is_member && !node.suspect && now_ns < t->end_ns)
-            continue;
         n->late = true;
         n->awaited = false;
         t->n_awaited--;
         zc_stat_count(&t->p->stats.notices_late, 1);
-        if (is_member)
+        if (zc_cluster_find(t->p->cfg.cluster, n->id, &node))
             zc_info("cluster: %s has not acknowledged a change in time; it may show outdated "
                     "files until it responds",
                     node.name);
     }
-    t->check_ns = now_ns + NOTIFY_RETRY_NS;
 }
 
 /* Runs the state machine: ends the current round if possible, starts the next round if it is due,
@@ -515,8 +508,8 @@ static void notify_time_out(struct peer_tell *t, int64_t now_ns)
 static void notify_run(struct peer_tell *t)
 {
     int64_t now = zc_now_ns();
-    if (t->n_awaited && now >= t->check_ns)
-        notify_time_out(t, now);
+    if (t->n_awaited && now >= t->end_ns)
+        notify_time_out(t);
     if (!t->n_awaited && !t->relay) {
         notify_release(&t->waiters);
         bool resends = t->retry_ns && now >= t->retry_ns;
@@ -528,7 +521,7 @@ static void notify_run(struct peer_tell *t)
     if (!t->n_awaited)
         notify_release(&t->waiters);
     if (t->n_awaited)
-        notify_wake_at(t, t->check_ns, now);
+        notify_wake_at(t, t->end_ns, now);
     else if (!zc_list_empty(&t->queue))
         notify_wake_at(t, t->next_ns, now);
     else if (t->retry_ns)

@@ -256,12 +256,17 @@ static void a_stalled_node_is_waited_for_once_and_catches_up(void **state)
     AWAIT(nodes[5].has_second);
 }
 
-static void a_busy_node_is_waited_for_longer_than_the_relay_waits(void **state)
+/* Makes a change while node 5 stalls for three round timeouts, and checks that the writer waits.
+ * `meanwhile` may be NULL, and is called once that node has been sent the notice directly. */
+static void expect_wait_for_stall(void (*meanwhile)(void))
 {
     struct change c;
     int64_t until_ns = zc_now_ns() + 3 * peer_round_timeout_ns(nodes[WRITER].cluster);
     nodes[5].stalls = true;
     change_start(&c, WRITER, "s", 0);
+    AWAIT(nodes[WRITER].peer->stats.notices_out >= 2);
+    if (meanwhile)
+        meanwhile();
     AWAIT(zc_now_ns() >= until_ns);
     bool returned_early = c.done;
     nodes[5].stalls = false;
@@ -271,13 +276,34 @@ static void a_busy_node_is_waited_for_longer_than_the_relay_waits(void **state)
     assert_int_equal(nodes[WRITER].peer->stats.notices_late, 0);
 }
 
-static void a_suspect_node_is_waited_for_briefly(void **state)
+static void a_busy_node_is_waited_for_longer_than_the_relay_waits(void **state)
 {
-    int64_t began_ns = zc_now_ns();
+    expect_wait_for_stall(NULL);
+}
+
+static void a_suspect_node_is_waited_for(void **state)
+{
+    members[5].suspect = true;
+    set_views();
+    expect_wait_for_stall(NULL);
+}
+
+static void replace_stalled_node(void)
+{
+    members[5].id[1]++;
+    set_view(WRITER, NODES);
+}
+
+static void a_node_that_is_declared_dead_during_the_round_is_waited_for(void **state)
+{
+    expect_wait_for_stall(replace_stalled_node);
+}
+
+static void a_suspect_node_that_stays_silent_is_waited_for_once(void **state)
+{
     nodes[5].stalls = members[5].suspect = true;
     set_views();
     expect_barriers(WRITER, 5);
-    assert_true(zc_now_ns() - began_ns < 3 * ZC_NS_PER_S);
     assert_int_equal(nodes[WRITER].peer->stats.notices_late, 1);
 }
 
@@ -658,7 +684,9 @@ int main(void)
         T(a_silent_relay_is_waited_for_once),
         T(a_stalled_node_is_waited_for_once_and_catches_up),
         T(a_busy_node_is_waited_for_longer_than_the_relay_waits),
-        T(a_suspect_node_is_waited_for_briefly),
+        T(a_suspect_node_is_waited_for),
+        T(a_node_that_is_declared_dead_during_the_round_is_waited_for),
+        T(a_suspect_node_that_stays_silent_is_waited_for_once),
         T(concurrent_writers_share_a_round),
         T(a_burst_of_renames_loses_no_path),
         T(a_relay_can_stop_during_a_round),

@@ -426,7 +426,7 @@ static void superseded_timers_are_not_rearmed(void **state)
     for (unsigned i = 0; i < 10; i++)
         change(w, "x");
     /* This timer fires after the deadlines of all rounds. */
-    assert_int_equal(zc_net_timer(count.net, 0, ZC_NS_PER_S, count_timers, &count), 0);
+    assert_int_equal(zc_net_timer(count.net, 0, 4 * ZC_NS_PER_S, count_timers, &count), 0);
     while (count.n < 0)
         usleep(10000);
     assert_in_range(count.n, 0, 1);
