@@ -90,6 +90,32 @@ void sim_after(int64_t delay_ns, zc_net_fn *fn, void *arg)
     world.heap[i] = e;
 }
 
+struct node_event {
+    struct sim_node *node;
+    zc_net_fn *fn;
+    void *arg;
+};
+
+static void node_event_due(void *arg, bool ends)
+{
+    struct node_event *e = arg;
+    if (world.now_ns < e->node->resumes_ns)
+        sim_after(e->node->resumes_ns - world.now_ns, node_event_due, e);
+    else
+        e->fn(e->arg, false);
+}
+
+void sim_on_node(struct sim_node *n, int64_t delay_ns, zc_net_fn *fn, void *arg)
+{
+    if (!sim.set.fault.pause_ns || n->number != sim.set.fault.node) {
+        sim_after(delay_ns, fn, arg);
+        return;
+    }
+    struct node_event *e = sim_alloc(sizeof(*e));
+    *e = (struct node_event){n, fn, arg};
+    sim_after(delay_ns, node_event_due, e);
+}
+
 static struct event next_event(void)
 {
     struct event first = world.heap[0], last = world.heap[--world.n];
@@ -125,7 +151,7 @@ void sim_cpu(unsigned node, int which, unsigned key, int64_t cost_ns, zc_net_fn 
 {
     int64_t *free_ns = &sim.nodes[node].cpu_ns[which][key % 2];
     *free_ns = ZC_MAX(*free_ns, world.now_ns) + cost_ns;
-    sim_after(*free_ns - world.now_ns, fn, arg);
+    sim_on_node(&sim.nodes[node], *free_ns - world.now_ns, fn, arg);
 }
 
 /* ------------------------------------------------------------------ links */

@@ -46,9 +46,13 @@ static void store_received(void *arg, bool ends)
             store_taken, g);
 }
 
+static void fault_begins(void);
+
 static void store_sends(void *arg, bool ends)
 {
     struct store_get *g = arg;
+    if (sim.segments++ == sim.set.fault.segments && sim.set.fault.pause_ns)
+        fault_begins();
     sim_from_store(g->node->number, store_received, g);
     g->sent += SIM_SEGMENT;
     if (g->sent < g->req->len)
@@ -96,7 +100,8 @@ static void chunk_settled(void *arg, bool ends)
 static void chunk_read(struct sim_chunk *c)
 {
     c->reading = false;
-    sim.reads_ns[sim.n_reads++] = sim_now() - c->asked_ns;
+    /* The reads of a stopped node count from when it resumes. */
+    sim.reads_ns[sim.n_reads++] = sim_now() - ZC_MAX(c->asked_ns, c->node->resumes_ns);
     sim.last_ns = sim_now() - ZC_NS_PER_S;
     sim_read(c->node);
 }
@@ -241,7 +246,20 @@ static void stream_tick(void *arg, bool ends)
         server_say(st->t, 500);
         return;
     }
-    sim_after(TICK_NS, stream_tick, st);
+    if (!st->busy && st->t->chunk->present < st->pos + PEER_FRAME_MAX)
+        sim_message(st->t->asked->number, st->t->asker->number, sim_attempt_tick, st->t);
+    sim_on_node(st->t->asked, TICK_NS, stream_tick, st);
+}
+
+/* Returns true if the node that `t` asks waits for the requester, directly or through others. */
+static bool stream_closes_circle(const struct sim_attempt *t)
+{
+    for (const struct sim_attempt *up = t->chunk->attempt;
+         up && !up->over && !up->hit && up->stream && !up->stream->over; up = up->chunk->attempt) {
+        if (up->asked == t->asker)
+            return !t->over;
+    }
+    return false;
 }
 
 static void server_stream(struct sim_attempt *t, struct peer_child *child)
@@ -258,7 +276,7 @@ static void server_stream(struct sim_attempt *t, struct peer_child *child)
     zc_list_push_back(&t->chunk->streams, &st->link);
     server_say(t, 0);
     sim_after(t->asked->slow ? SIM_SLOW_NS : 0, stream_begins, st);
-    sim_after(TICK_NS, stream_tick, st);
+    sim_on_node(t->asked, TICK_NS, stream_tick, st);
 }
 
 static void hit_begins(void *arg, bool ends)
@@ -320,8 +338,8 @@ static void server_answers(void *arg, bool ends)
     }
     if (server_directory(t))
         return;
-    t->a.answer.n_refers = peer_referral_place(&t->asked->children, SIM_NODES, &t->req, t->a.object,
-                                               &child, t->a.answer.refers);
+    t->a.answer.n_refers = peer_referral_place(&t->asked->children, sim.set.nodes, &t->req,
+                                               t->a.object, &child, t->a.answer.refers);
     if (t->a.answer.n_refers) {
         zc_stat_count(&t->asked->peer.stats.referred, 1);
         server_say(t, 307);
@@ -338,6 +356,10 @@ static void server_answers(void *arg, bool ends)
              : t->req.reach == ZC_REACH_IN_FLIGHT && !c->in_flight ? 404
              : chunk_abroad(c, t->req.reach)                       ? 409
                                                                    : 0;
+    if (!no && stream_closes_circle(t)) {
+        sim.circles++;
+        no = 500; /* lets the run end */
+    }
     if (no) {
         zc_list_del(&child->link);
         free(child);
@@ -350,7 +372,9 @@ static void server_answers(void *arg, bool ends)
 void sim_server_asked(void *arg, bool ends)
 {
     struct sim_attempt *t = arg;
-    if (!t->asked->dead)
+    if (sim.set.fault.resets && sim_now() < t->asked->resumes_ns)
+        server_say(t, 500);
+    else if (!t->asked->dead)
         sim_cpu(t->asked->number, SIM_OUT, t->asker->number, SIM_CPU_ASKED_NS, server_answers, t);
 }
 
@@ -362,4 +386,26 @@ void sim_server_closed(void *arg, bool ends)
         t->flow->closed = true;
     if (t->stream && t->got < t->a.len)
         stream_close(t->stream);
+}
+
+/* ------------------------------------------------------------------ faults */
+
+static void stream_reset(struct sim_stream *st)
+{
+    stream_close(st);
+    st->t->flow->closed = true;
+    server_say(st->t, 500);
+}
+
+static void fault_begins(void)
+{
+    struct sim_node *n = &sim.nodes[sim.set.fault.node];
+    n->resumes_ns = sim_now() + sim.set.fault.pause_ns;
+    for (unsigned i = 0; i < sim.set.chunks && sim.set.fault.resets; i++) {
+        struct sim_chunk *c = &n->chunks[i];
+        zc_list_each_safe (struct sim_stream, stream, &c->streams, link)
+            stream_reset(stream);
+        if (c->attempt && c->attempt->stream && !c->attempt->stream->over)
+            stream_reset(c->attempt->stream);
+    }
 }

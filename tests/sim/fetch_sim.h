@@ -41,6 +41,8 @@
 
 enum { SIM_IN, SIM_OUT };
 
+struct sim_attempt;
+
 struct sim_flow {
     struct zc_list link; /* in sim_node.turns */
     unsigned from, to;
@@ -61,12 +63,14 @@ struct sim_chunk { /* the state of one chunk on one node */
     struct zc_req req;
     struct zc_peering peering;
     char path[24];
-    struct zc_list streams; /* streams that forward the arriving data to other nodes */
+    struct zc_list streams;      /* streams that forward the arriving data to other nodes */
+    struct sim_attempt *attempt; /* the latest request to another node */
 };
 
 struct sim_node {
     unsigned number;
     bool dead, slow;
+    int64_t resumes_ns; /* until then the node is paused */
     struct zc_peer peer;
     struct zc_backend store, *share;
     struct zc_list children;
@@ -78,8 +82,16 @@ struct sim_node {
     int64_t cpu_ns[2][2];         /* when each thread becomes free */
 };
 
+/* A node stops once the store has sent some segments, and resumes later. */
+struct sim_fault {
+    unsigned node, segments;
+    int64_t pause_ns; /* 0: there is no fault */
+    bool resets;      /* its connections are reset, as after a kill */
+};
+
 struct sim_set { /* the parameters of one simulation */
-    unsigned chunks, window;
+    unsigned nodes, chunks, window;
+    struct sim_fault fault;
     bool no_peers, no_referral, shuffled;
     unsigned dead, slow;
     unsigned store_ms; /* the store's median time to first byte, if it is not 30 ms */
@@ -87,7 +99,7 @@ struct sim_set { /* the parameters of one simulation */
 };
 
 struct sim_result {
-    unsigned gets, most, reads, failed;
+    unsigned gets, most, reads, failed, circles;
     uint64_t referred, late, direct, asked, former;
     double p50, p99, last, total; /* ms */
 };
@@ -96,6 +108,8 @@ struct sim {
     struct sim_set set;
     struct sim_node nodes[SIM_NODES];
     unsigned gets[SIM_CHUNKS], n_reads, failed;
+    unsigned segments; /* sent by the store */
+    unsigned circles;  /* requests that would have made a node wait for itself */
     int64_t reads_ns[SIM_NODES * SIM_CHUNKS];
     int64_t last_ns; /* when the last chunk was read */
     uint64_t events;
@@ -105,6 +119,8 @@ extern struct sim sim;
 /* ---- fetch_links.c: time, links, CPUs ---- */
 int64_t sim_now(void);
 void sim_after(int64_t delay_ns, zc_net_fn *fn, void *arg);
+/* Like sim_after, but a paused node calls fn only when it resumes. */
+void sim_on_node(struct sim_node *n, int64_t delay_ns, zc_net_fn *fn, void *arg);
 void sim_run(void); /* runs until no event is left */
 /* Allocates zeroed memory that lives until sim_reset. */
 void *sim_alloc(size_t n);
@@ -142,6 +158,7 @@ void sim_store_init(struct sim_node *n);
 
 /* ---- fetch_attempt.c: requests ---- */
 void sim_attempt_spoke(void *arg, bool ends);
+void sim_attempt_tick(void *arg, bool ends);
 void sim_attempt_said(void *arg, bool ends);
 void sim_attempt_segment(void *arg);
 
