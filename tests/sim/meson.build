@@ -13,7 +13,7 @@ test('sim', sim_exe, suite: 'sim', args: ['--nodes', sim_nodes], timeout: 900,
 sim_peer_sources = []
 foreach name : ['placement/directory', 'client/health', 'placement/holders', 'placement/offers',
   'placement/placement_wire', 'placement/pulls', 'server/read_ahead', 'server/referral', 'client/share',
-  'client/share_answer', 'client/share_turn', 'client/writers']
+  'client/share_answer', 'client/share_turn', 'client/meter', 'client/writers']
   sim_peer_sources += files('../../src/cluster/peer' / name + '.c')
 endforeach
 sim_fetch = executable('sim_fetch', 'fetch_main.c', 'fetch_links.c', 'fetch_attempt.c', 'fetch_server.c',

@@ -73,6 +73,8 @@ int zc_peer_new(const struct zc_peer_config *cfg, struct zc_peer **out, struct z
         return zc_error_set(err, -ENOMEM, "no memory");
     p->cfg = *cfg;
     peer_health_init(&p->health);
+    peer_meter_init(&p->intake);
+    peer_meter_init(&p->from_store);
     peer_writers_init(&p->writers);
     peer_directory_init(&p->directory);
     peer_placement_init(&p->placement, zc_peer_call);
@@ -147,6 +149,8 @@ void zc_peer_free(struct zc_peer *p)
     if (p->net)
         zc_net_free(p->net);
     peer_health_free(&p->health);
+    peer_meter_free(&p->intake);
+    peer_meter_free(&p->from_store);
     peer_writers_free(&p->writers);
     peer_directory_free(&p->directory);
     peer_spread_free(&p->spread);

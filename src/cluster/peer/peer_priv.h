@@ -15,6 +15,7 @@
 #include "cluster/peer/server/checked.h"
 #include "cluster/peer/placement/directory.h"
 #include "cluster/peer/client/health.h"
+#include "cluster/peer/client/meter.h"
 #include "cluster/peer/notice/mtime_sync.h"
 #include "cluster/peer/peer.h"
 #include "cluster/peer/placement/placement.h"
@@ -37,6 +38,8 @@ struct zc_peer {
     struct zc_net *net;
     unsigned idle_connections; /* size of the connection pools of all loops together */
     struct peer_health health;
+    struct peer_meter intake;     /* all data, while other nodes send bulk ranges */
+    struct peer_meter from_store; /* the store's data, while it sends bulk ranges */
     struct peer_writers writers;
     struct peer_directory directory;
     struct peer_placement placement;
@@ -70,6 +73,14 @@ static inline int64_t peer_pace(const struct zc_peer *p, _Atomic int64_t *next_n
         at = ZC_MAX(was, zc_now_ns());
     while (!atomic_compare_exchange_weak(next_ns, &was, at + peer_pace_ns(p, len)));
     return at;
+}
+
+/* Returns the bytes per second that this node's link can receive, or 0 if that is unknown. Downloads
+ * from the store can only raise it, because a low rate may be the store's. */
+static inline uint64_t peer_intake(const struct zc_peer *p, int64_t now_ns)
+{
+    uint64_t intake = peer_meter_recent(&p->intake, now_ns);
+    return intake ? ZC_MAX(intake, peer_meter_recent(&p->from_store, now_ns)) : 0;
 }
 
 /* ---- client ---- */
@@ -112,6 +123,7 @@ struct peer_attempt {
     bool bad;              /* the response was invalid or corrupt */
     bool doubts;           /* the outcome must not affect the node's health record */
     bool stopped;          /* the consumer no longer wants the data */
+    bool active;           /* see peer_meter_note */
     struct zc_net_tls net_tls;
     char pinned[64];
     char *url;

@@ -38,6 +38,7 @@
  *     Zcache-Grid      (hit) checksummed units end at object offsets that are multiples of this
  *     Zcache-Sums      (hit) the XXH3-128 of each unit, bound to the object and the offset
  *                      (peer_hit_checksum), so that data of another object or chunk does not match
+ *     Zcache-Intake    bytes per second that the sender's link has recently received, if known
  *     Zcache-Replicas  earlier releases named stand-ins for popular data here; it is optional
  * A 206 or 307 response may announce pieces that are held by nodes other than their owners:
  *     Zcache-Holders: HEX KEY KEY HEX KEY   each node ID is followed by its keys (zc_cluster_key)
@@ -45,8 +46,8 @@
  * A frame is a u32 length, a u32 kind, a 16-byte checksum and the data; integers are little endian.
  * The checksum of a data frame is the XXH3-128 of its data, seeded with the object and offset
  * (peer_frame_seed). A tick frame is a keep-alive, which says that the sender is itself waiting; it
- * is sent immediately and then four times per second. The last frame is an end frame or a failure
- * frame.
+ * is sent immediately and then four times per second. The low half of its checksum field updates
+ * Zcache-Intake, or is 0. The last frame is an end frame or a failure frame.
  *
  * The decoders are safe for any input. They return -EBADMSG for a malformed response and -EINVAL
  * for a malformed request.
@@ -106,6 +107,7 @@ struct peer_answer {
     struct zc_digest object;
     uint64_t off, len; /* from Content-Range */
     uint64_t grid;
+    uint64_t intake; /* from Zcache-Intake; 0 if absent */
     unsigned n_sums, n_refers;
     unsigned again_ms; /* from Zcache-Again; 0 if absent */
     struct zc_digest sums[PEER_PIECES_MAX];

@@ -258,6 +258,13 @@ class Job:
         return time.monotonic() - began
 
 
+def read_until_stopped(node: Node) -> None:
+    """Reads all files. The run may end first, and take the mount or the store away."""
+    with contextlib.suppress(OSError, http.client.HTTPException, machine.BenchError):
+        for key in node.store.objects:
+            node.read(key)
+
+
 def mount_all(s: Scenario, nodes: list[MountedNode], in_cluster: bool, program: str, work: pathlib.Path) -> None:
     (work / "key").touch(0o600)
     (work / "key").write_bytes(base64.b64encode(os.urandom(32)))
@@ -292,6 +299,10 @@ def measure(s: Scenario, setup: str, program: str) -> Outcome:
         job = Job(s, [nodes[i] for i in s.readers])
         if s.fault:
             getattr(Faults(s, nodes[0], network), s.fault)()
+        if s.slow_reader:
+            network.shape(network.nodes[0], s.mbit / s.slow_reader, s.queue_ms)
+            background(lambda: read_until_stopped(nodes[0]))
         seconds, downloaded = job.run(), store.payload.value
         between = sum(mounted[i].cluster()["peer"]["bytes_in"] for i in s.readers) if setup == "cluster" else 0
-        return Outcome(seconds, downloaded / store.total, between / store.total, max(node.longest for node in nodes))
+        return Outcome(seconds, downloaded / store.total, between / store.total,
+                       max(node.longest for node in job.nodes))

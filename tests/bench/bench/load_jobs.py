@@ -27,6 +27,7 @@ class Scenario:
     latency_ms: float = 0     # of each request to the store
     gradient_kib: int = 0     # sent to the next node after each step, over the same link
     fault: str = ""           # a method of load_cluster.Faults. It hits node 0, which does not read; caches start warm.
+    slow_reader: int = 0      # the link of one more reader, node 0, is this many times slower; it is not timed
     separate: bool = False    # also measure separate mounts
     slower: float | None = None   # the target for the time, relative to direct reads
     downloads: float | None = 1.15  # the target for the bytes from the store, relative to the data set
@@ -35,7 +36,7 @@ class Scenario:
 
     @property
     def readers(self) -> range:
-        return range(bool(self.fault), self.nodes)
+        return range(bool(self.fault or self.slow_reader), self.nodes)
 
 
 SPARK = Scenario("", "spark", nodes=6, files=180, directories=5, epochs=2)
@@ -55,6 +56,10 @@ SCENARIOS = {
     "model": Scenario("four nodes load a model of 5 pieces", "model", files=1, directories=1, mib=160, mbit=100,
                       slower=1.25),
     "large-model": Scenario("the same with 16 pieces", "model", files=1, directories=1, mib=512, mbit=200, slower=1.25),
+    "slow-reader": Scenario("six nodes load a model, one with a fifth of its link", "model", nodes=6, files=1,
+                            directories=1, mib=160, mbit=100, slow_reader=5, slower=1.4, downloads=2),
+    "large-slow-reader": Scenario("the same with 16 pieces", "model", nodes=6, files=1, directories=1, mib=512,
+                                  mbit=200, slow_reader=5, slower=1.4, downloads=2),
     "spark": replace(SPARK, title="Spark's reads", files=360, directories=10, epochs=3, mbit=10),
     "spark-deep": replace(SPARK, title="Spark's reads, queues of 4 s", mbit=2, queue_ms=4000, tcp="bbr"),
     "slow-link": replace(SICK, title="a node has a twentieth of its link", fault="slow_link", slower=1),

@@ -256,6 +256,8 @@ void sim_node_start(struct sim_node *n)
         .ops = &store_ops, .traits.version_proof = store_version_proof, .stats = &n->store_stats};
     sim_cache_reopen(&n->cache);
     peer_health_init(&n->peer.health);
+    peer_meter_init(&n->peer.intake);
+    peer_meter_init(&n->peer.from_store);
     peer_directory_init(&n->peer.directory);
     peer_placement_init(&n->peer.placement, node_call);
     if (peer_share_new(&n->peer, sim_reuse_start(n), SIM_SOURCE, &n->share) < 0)

@@ -62,6 +62,7 @@ static int frame_take(struct peer_body *b, const uint8_t *p)
     switch (b->frame.kind) {
     case PEER_FRAME_TICK:
         b->tick_ns = zc_now_ns();
+        b->intake = b->frame.sum.lo;
         return 0;
     case PEER_FRAME_END:
         b->ended = true;
@@ -114,8 +115,12 @@ static int body_keep(struct peer_body *b, const uint8_t *p, size_t n, size_t wan
 void peer_body_init(struct peer_body *b, const struct peer_answer *answer, uint64_t seed,
                     int (*deliver)(void *user, const void *p, size_t n), void *user)
 {
-    *b = (struct peer_body){
-        .answer = answer, .seed = seed, .deliver = deliver, .user = user, .data_ns = zc_now_ns()};
+    *b = (struct peer_body){.intake = answer->intake,
+                            .answer = answer,
+                            .seed = seed,
+                            .deliver = deliver,
+                            .user = user,
+                            .data_ns = zc_now_ns()};
 }
 
 int peer_body_data(struct peer_body *b, const void *p, size_t n)

@@ -21,6 +21,7 @@ struct peer_body {
     uint64_t pos;    /* bytes delivered */
     int64_t data_ns; /* time of the last delivery, or of the start */
     int64_t tick_ns; /* time of the sender's last keep-alive tick; 0: none */
+    uint64_t intake; /* the sender's latest report of its intake; the caller may clear it */
     bool bad;        /* the body is corrupt or does not match the headers */
     bool ended;      /* framed body: the last frame has arrived */
     /* The buffer for the incomplete unit. */

@@ -23,7 +23,8 @@
 #define PEER_STORE_FACTOR 3
 #define PEER_NODES_FACTOR 8
 #define PEER_PACE_VALID_NS (10 * ZC_NS_PER_S)
-#define PEER_LATE_NS ZC_NS_PER_S /* first exclusion period of a late node */
+#define PEER_REPORT_NS (3 * ZC_NS_PER_S) /* a bypassed node is then asked, and reports again */
+#define PEER_LATE_NS ZC_NS_PER_S         /* first exclusion period of a late node */
 #define PEER_EXCLUDE_NS (5 * ZC_NS_PER_S)
 #define PEER_CORRUPT_NS (60 * ZC_NS_PER_S)
 
@@ -41,6 +42,8 @@ struct peer_node_health {
     int64_t late_ns;      /* length of the last exclusion for lateness */
     int64_t probation_ns; /* until then, lateness doubles that length */
     struct peer_pace pace;
+    uint64_t intake;          /* bytes per second that it can receive, by its own report */
+    int64_t intake_until_ns;  /* that report is valid until then */
     uint64_t bytes;           /* total bytes received from the node */
     uint64_t responses;       /* total responses that it has completed */
     int64_t corrupt_until_ns; /* excluded until then for corrupt data, even if it recovers */
@@ -68,6 +71,10 @@ void peer_health_late(struct peer_health *h, unsigned node, int64_t now_ns);
 void peer_health_failed(struct peer_health *h, unsigned node, int64_t now_ns);
 /* Records that n bytes were received from the node. */
 void peer_health_got(struct peer_health *h, unsigned node, size_t n);
+/* Records the intake that the node has reported; see Zcache-Intake in wire.h. */
+void peer_health_reported(struct peer_health *h, unsigned node, uint64_t intake, int64_t now_ns);
+/* Returns the node's recently reported intake, or 0. */
+uint64_t peer_health_intake(struct peer_health *h, unsigned node, int64_t now_ns);
 /* Returns a number that grows whenever the node makes progress. */
 uint64_t peer_health_progress(struct peer_health *h, unsigned node);
 void peer_health_corrupt(struct peer_health *h, unsigned node, int64_t now_ns);

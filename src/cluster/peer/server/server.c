@@ -88,6 +88,11 @@ void peer_answer_head(struct peer_server *s, struct zc_server_req *q, struct zc_
     zc_server_header(q, "Content-Range", text);
     zc_server_header(q, "Zcache-Object", hex);
     zc_server_header(q, "Zcache-State", state);
+    uint64_t intake = peer_intake(s->p, zc_now_ns());
+    if (intake) {
+        snprintf(text, sizeof(text), "%llu", (unsigned long long)intake);
+        zc_server_header(q, "Zcache-Intake", text);
+    }
     server_tell(s, q, r);
 }
 

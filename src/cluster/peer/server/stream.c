@@ -138,6 +138,8 @@ static bool stream_frame(struct peer_stream *st, enum peer_frame_kind kind, uint
     if (len)
         f.sum =
             zc_digest_of(peer_frame_seed(st->object, st->pos), st->frame + PEER_FRAME_HEAD, len);
+    else if (kind == PEER_FRAME_TICK)
+        f.sum.lo = peer_intake(st->s->p, zc_now_ns());
     peer_frame_store(st->frame, &f);
     st->have = PEER_FRAME_HEAD + len;
     st->sent = 0;
