@@ -176,7 +176,7 @@ void sim_message(unsigned from, unsigned to, zc_net_fn *fn, void *arg)
 /* When the last bit of a segment is through that begins to come a segment's time ago. */
 static int64_t receive(struct sim_node *to)
 {
-    to->received_ns = ZC_MAX(world.now_ns, to->received_ns + SIM_SEGMENT_NS);
+    to->received_ns = ZC_MAX(world.now_ns, to->received_ns + to->segment_ns);
     return to->received_ns - world.now_ns;
 }
 
@@ -230,9 +230,9 @@ static void send_next(struct sim_node *n)
         f->queued -= SIM_SEGMENT;
         f->under_way++;
         n->sending = true;
-        n->sent_ns = world.now_ns + SIM_SEGMENT_NS;
-        sim_after(SIM_SEGMENT_NS, sent, n);
-        sim_after(SIM_SEGMENT_NS + SIM_HALF_RTT_NS, flow_arrives, f);
+        n->sent_ns = world.now_ns + n->segment_ns;
+        sim_after(n->segment_ns, sent, n);
+        sim_after(n->segment_ns + SIM_HALF_RTT_NS, flow_arrives, f);
         return;
     }
 }

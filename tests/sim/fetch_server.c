@@ -55,7 +55,11 @@ static void store_sends(void *arg, bool ends)
         fault_begins();
     sim_from_store(g->node->number, store_received, g);
     g->sent += SIM_SEGMENT;
-    if (g->sent < g->req->len)
+    /* On a link that is slower than the store, a connection gets its share like the others. */
+    int64_t queue_ns = g->node->received_ns - sim_now();
+    if (g->sent < g->req->len && sim.set.link_factor)
+        sim_after(queue_ns / SIM_WINDOW, store_sends, g);
+    else if (g->sent < g->req->len)
         sim_after(SIM_STORE_SEGMENT_NS, store_sends, g);
 }
 
@@ -102,7 +106,8 @@ static void chunk_read(struct sim_chunk *c)
     c->reading = false;
     /* The reads of a stopped node count from when it resumes. */
     sim.reads_ns[sim.n_reads++] = sim_now() - ZC_MAX(c->asked_ns, c->node->resumes_ns);
-    sim.last_ns = sim_now() - ZC_NS_PER_S;
+    if (c->node->number + 1 != sim.set.narrow)
+        sim.last_ns = sim_now() - ZC_NS_PER_S;
     sim_read(c->node);
 }
 
@@ -139,12 +144,20 @@ static void chunk_fetch(struct sim_chunk *c, enum zc_reach reach)
                              .path = c->path,
                              .version = "1",
                              .len = SIM_CHUNK,
-                             .size = SIM_CHUNK,
+                             .size = sim.set.model ? 2 * PEER_SPREAD_MIN_SIZE : SIM_CHUNK,
                              .peering = &c->peering,
                              .data = chunk_data,
                              .done = chunk_done};
     zc_backend_submit(sim.set.no_peers ? &c->node->store : c->node->share, &c->req);
 }
+
+/* NOLINTBEGIN(bugprone-reserved-identifier): the linker prescribes this name. */
+__typeof__(peer_spread_is_crowded) __wrap_peer_spread_is_crowded;
+bool __wrap_peer_spread_is_crowded(struct peer_spread *s, struct zc_digest object)
+{
+    return sim.set.model;
+}
+/* NOLINTEND(bugprone-reserved-identifier) */
 
 void sim_read(struct sim_node *n)
 {
@@ -246,8 +259,10 @@ static void stream_tick(void *arg, bool ends)
         server_say(st->t, 500);
         return;
     }
-    if (!st->busy && st->t->chunk->present < st->pos + PEER_FRAME_MAX)
+    if (!st->busy && st->t->chunk->present < st->pos + PEER_FRAME_MAX) {
+        st->t->a.body.intake = peer_intake(&st->t->asked->peer, sim_now());
         sim_message(st->t->asked->number, st->t->asker->number, sim_attempt_tick, st->t);
+    }
     sim_on_node(st->t->asked, TICK_NS, stream_tick, st);
 }
 
@@ -338,6 +353,7 @@ static void server_answers(void *arg, bool ends)
     }
     if (server_directory(t))
         return;
+    t->a.body.intake = peer_intake(&t->asked->peer, sim_now());
     t->a.answer.n_refers = peer_referral_place(&t->asked->children, sim.set.nodes, &t->req,
                                                t->a.object, &child, t->a.answer.refers);
     if (t->a.answer.n_refers) {

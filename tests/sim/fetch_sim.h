@@ -14,6 +14,8 @@
  * Store: the time to first byte is log-normal, with a median of 30 ms and a 99th percentile of 121
  * ms. Each request then gets 90 MB/s, with no limit on concurrency.
  *
+ * With sim_set.link_factor, the links are slower than the store, and limit its requests.
+ *
  * CPUs: each node has two receiving and two sending threads; see SIM_CPU_*.
  *
  * There is one thread and one simulation at a time; all state is in `sim`.
@@ -70,6 +72,7 @@ struct sim_chunk { /* the state of one chunk on one node */
 struct sim_node {
     unsigned number;
     bool dead, slow;
+    int64_t segment_ns; /* the time of a segment on its link */
     int64_t resumes_ns; /* until then the node is paused */
     struct zc_peer peer;
     struct zc_backend store, *share;
@@ -92,6 +95,9 @@ struct sim_fault {
 struct sim_set { /* the parameters of one simulation */
     unsigned nodes, chunks, window;
     struct sim_fault fault;
+    unsigned link_factor; /* all links are this many times slower; 0 means 1 */
+    unsigned narrow;      /* 1 + the node that has a fifth of that; its reads are not timed */
+    bool model; /* the chunks stand for the pieces of one large file that all nodes load */
     bool no_peers, no_referral, shuffled;
     unsigned dead, slow;
     unsigned store_ms; /* the store's median time to first byte, if it is not 30 ms */
@@ -102,6 +108,7 @@ struct sim_result {
     unsigned gets, most, reads, failed, circles;
     uint64_t referred, late, direct, asked, former;
     double p50, p99, last, total; /* ms */
+    double downloads;             /* bytes from the store, relative to the data */
 };
 
 struct sim {

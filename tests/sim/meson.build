@@ -18,7 +18,8 @@ foreach name : ['placement/directory', 'client/health', 'placement/holders', 'pl
 endforeach
 sim_fetch = executable('sim_fetch', 'fetch_main.c', 'fetch_links.c', 'fetch_attempt.c', 'fetch_server.c',
   sim_peer_sources,
-  c_args: '-Dclock_gettime=sim_clock_gettime', include_directories: inc,
+  c_args: '-Dclock_gettime=sim_clock_gettime', link_args: '-Wl,--wrap=peer_spread_is_crowded',
+  include_directories: inc,
   dependencies: [cluster_dep, ring_dep, fetch_dep, cache_dep, backend_dep, net_dep, math_dep])
 # All scenarios with one seed; `scripts/test full` runs many seeds. Sanitizer builds check for bugs, not for results.
 test('sim-fetch', sim_fetch, args: get_option('b_sanitize') == 'none' ? '1' : '0', suite: 'sim',

@@ -76,6 +76,7 @@ unit_tests = [
   ['cluster/peer', 'peer_health', [], [peer_dep]],
   ['cluster/peer', 'peer_listing', [], [peer_dep]],
   ['cluster/peer', 'peer_metadata', ['cachetest.c', 'httptest.c', 'idle_clock.c', 'membackend.c', 'peertest.c'], [peer_dep]],
+  ['cluster/peer', 'peer_meter', [], [peer_dep]],
   ['cluster/peer', 'peer_notice', ['cachetest.c', 'httptest.c', 'idle_clock.c', 'membackend.c', 'peertest.c'], [peer_dep]],
   ['cluster/peer', 'peer_read_ahead', ['cachetest.c', 'httptest.c', 'membackend.c', 'peertest.c'], [peer_dep]],
   ['cluster/peer', 'peer_placement', ['cachetest.c', 'httptest.c', 'idle_clock.c', 'membackend.c', 'peertest.c'], [peer_dep]],

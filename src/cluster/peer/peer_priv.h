@@ -129,6 +129,7 @@ struct peer_attempt {
     char *url;
     struct peer_body body; /* valid once the response headers have arrived */
     uint64_t received;     /* bytes of the body so far, including ticks */
+    uint64_t intake;       /* the last one that the node reported in this response */
     uint64_t moved;        /* bytes received as of moved_ns */
     int64_t moved_ns;
 };

@@ -67,6 +67,10 @@ def test_nodes_that_load_one_model_download_it_once(run_scenario):
     assert run_scenario("model", "cluster", mbit=50).store <= 1.15
 
 
+def test_nodes_that_bypass_a_slow_reader_download_a_model_at_most_twice(run_scenario):
+    assert run_scenario("slow-reader", "cluster", mbit=50).store <= 2
+
+
 @pytest.mark.parametrize("fault", ["slow-link", "hung", "killed", "unplugged", "filtered"])
 def test_only_the_share_of_a_sick_node_is_downloaded_again(run_scenario, fault):
     assert run_scenario(fault, "cluster").store <= 1.5

@@ -24,6 +24,7 @@ static void meter_end_sample(struct peer_meter *m)
         m->best = lasting;
         m->best_ns = m->noted_ns;
     }
+    m->peak = ZC_MAX(m->peak, lasting);
     m->previous = rate;
     m->sample_bytes = 0;
     m->sample_ns = 0;

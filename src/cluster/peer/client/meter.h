@@ -28,6 +28,7 @@ struct peer_meter {
     uint64_t sample_bytes;   /* its bytes */
     uint64_t previous;       /* the rate of the sample before it */
     _Atomic uint64_t best;   /* bytes per second; 0 until two samples are complete */
+    _Atomic uint64_t peak;   /* the highest value that `best` has ever had */
     _Atomic int64_t best_ns; /* when that was measured */
 };
 
