@@ -2,7 +2,7 @@
 /* What a node answers to those who ask for nonsense, for nothing, too often, or for what its disk
    has made something else of. */
 #include "peertest.h"
-#include "cluster/peer/wire.h"
+#include "cluster/peer/peer_priv.h"
 #include "unit.h"
 
 #include <arpa/inet.h>
@@ -373,6 +373,64 @@ static void test_server_notices_other_readers(void **state)
     assert_true(zc_peer_is_asked(w->peer));
 }
 
+static bool keep_headers(struct peer_attempt *a)
+{
+    return true;
+}
+
+static bool drop_intake_header(struct peer_attempt *a)
+{
+    a->answer.intake = 0;
+    return true;
+}
+
+static int ignore_bytes(struct peer_attempt *a, const void *p, size_t n)
+{
+    return 0;
+}
+
+static void signal_done(struct peer_attempt *a, int err)
+{
+    *(atomic_int *)a->user = err;
+}
+
+/* The real node requests the object from its own server, as if that were the node `index`. Returns
+ * the intake that it has recorded for that node afterwards. */
+static uint64_t reported_intake(struct pt_world *w, unsigned index,
+                                bool (*headers)(struct peer_attempt *))
+{
+    static struct peer_request r = {
+        .source = PT_IDENTITY, .version = "v", .size = PT_SIZE, .len = PT_SIZE};
+    const struct peer_attempt_ops ops = {headers, ignore_bytes, signal_done, true};
+    struct zc_cluster_node to = {.index = index,
+                                 .addr.in = {.sin_family = AF_INET,
+                                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
+                                             .sin_port = htons(zc_peer_port(w->peer))}};
+    struct peer_attempt *a;
+    atomic_int result = 1;
+    r.reach = ZC_REACH_STORE;
+    snprintf(r.path, sizeof(r.path), "%s", w->path);
+    assert_int_equal(peer_attempt_start(w->peer, &to, &r, w->object, 0, &ops, &result, &a), 0);
+    while (result == 1)
+        usleep(1000);
+    assert_int_equal(result, 0);
+    return peer_health_intake(&w->peer->health, index, zc_now_ns());
+}
+
+static void test_server_reports_its_intake(void **state)
+{
+    struct pt_world *w = *state;
+    struct zc_fetch_src *src;
+    assert_int_equal(zc_fetch_src_new(w->fetch, w->be, PT_IDENTITY, &src), 0);
+    w->fakes[1].mode = FAKE_LATE; /* the previous owner delays the download, so a tick is sent */
+    w->fakes[1].late_ms = 100;
+    w->peer->intake.best = 1234;
+    w->peer->intake.best_ns = zc_now_ns();
+    pt_object(w, 0, 1);
+    assert_int_equal(reported_intake(w, 10, drop_intake_header), 1234);
+    assert_int_equal(reported_intake(w, 11, keep_headers), 1234);
+}
+
 /* Bodies that nobody asked for, and questions to the daemon that are too long. */
 static void test_server_bodies(void **state)
 {
@@ -410,6 +468,7 @@ int main(void)
         PT_TEST(test_server_flooded),
         PT_TEST(test_server_strangers),
         PT_TEST(test_server_notices_other_readers),
+        PT_TEST(test_server_reports_its_intake),
         PT_TEST(test_server_bodies),
         PT_TEST(test_server_keeps_tallies),
     };
