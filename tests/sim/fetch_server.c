@@ -287,6 +287,7 @@ static void server_stream(struct sim_attempt *t, struct peer_child *child)
                               .end = t->a.off + t->a.len,
                               .busy = true};
     t->stream = st;
+    t->a.answer.state = PEER_STATE_FILLING;
     t->flow = sim_flow(t->asked->number, t->asker->number, sim_attempt_segment, stream_acked, t);
     zc_list_push_back(&t->chunk->streams, &st->link);
     server_say(t, 0);

@@ -75,8 +75,8 @@ static inline int64_t peer_pace(const struct zc_peer *p, _Atomic int64_t *next_n
     return at;
 }
 
-/* Returns the bytes per second that this node's link can receive, or 0 if that is unknown. Downloads
- * from the store can only raise it, because a low rate may be the store's. */
+/* Returns the bytes per second that this node's link can receive, or 0 if that is unknown.
+ * Downloads from the store can only raise it, because a low rate may be the store's. */
 static inline uint64_t peer_intake(const struct zc_peer *p, int64_t now_ns)
 {
     uint64_t intake = peer_meter_recent(&p->intake, now_ns);

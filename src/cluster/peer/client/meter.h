@@ -3,9 +3,9 @@
  * A meter for the rate at which a link can deliver bulk data.
  *
  * It runs only while some response is *active*, which means that its sender has the next bytes. A
- * node sends a frame once it has all of it, so the nodes behind a slow link in a chain still measure
- * their own links. The result is the best recent rate that lasted for two samples: a single one is
- * inflated if the data has waited in a socket for a processor.
+ * node sends a frame once it has all of it, so the nodes behind a slow link in a chain still
+ * measure their own links. The result is the best recent rate that lasted for two samples: a single
+ * one is inflated if the data has waited in a socket for a processor.
  *
  * Threads: any; nothing blocks.
  */
