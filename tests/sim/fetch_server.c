@@ -266,13 +266,23 @@ static void stream_tick(void *arg, bool ends)
     sim_on_node(st->t->asked, TICK_NS, stream_tick, st);
 }
 
+/* Returns true if the response will wait for data that its sender lacks. If the request's reach
+ * forbids that, the response ends after the bytes that are present. */
+static bool stream_waits(const struct sim_attempt *t)
+{
+    return !t->over && !t->hit && !chunk_abroad(t->chunk, t->req.reach);
+}
+
 /* Returns true if the node that `t` asks waits for the requester, directly or through others. */
 static bool stream_closes_circle(const struct sim_attempt *t)
 {
-    for (const struct sim_attempt *up = t->chunk->attempt;
-         up && !up->over && !up->hit && up->stream && !up->stream->over; up = up->chunk->attempt) {
+    const struct sim_attempt *up = t->chunk->attempt;
+    for (unsigned hops = 0; hops < sim.set.nodes && stream_waits(t); hops++) {
+        if (!up || !up->stream || up->stream->over || !stream_waits(up))
+            break;
         if (up->asked == t->asker)
-            return !t->over;
+            return true;
+        up = up->chunk->attempt;
     }
     return false;
 }

@@ -79,6 +79,8 @@ static inline int64_t peer_pace(const struct zc_peer *p, _Atomic int64_t *next_n
  * Downloads from the store can only raise it, because a low rate may be the store's. */
 static inline uint64_t peer_intake(const struct zc_peer *p, int64_t now_ns)
 {
+    if (p->intake.samples < PEER_METER_REPORT_SAMPLES)
+        return 0;
     uint64_t intake = peer_meter_recent(&p->intake, now_ns);
     return intake ? ZC_MAX(intake, peer_meter_recent(&p->from_store, now_ns)) : 0;
 }

@@ -26,6 +26,7 @@ static void meter_end_sample(struct peer_meter *m)
     }
     m->peak = ZC_MAX(m->peak, lasting);
     m->previous = rate;
+    m->samples++;
     m->sample_bytes = 0;
     m->sample_ns = 0;
 }
@@ -39,6 +40,8 @@ void peer_meter_note(struct peer_meter *m, size_t n, bool active, bool *was_acti
     if (m->active) {
         m->sample_ns += now_ns - m->noted_ns;
         m->sample_bytes += n;
+    } else if (now_ns - m->noted_ns > PEER_METER_RECENT_NS) {
+        m->samples = 0;
     }
     m->noted_ns = now_ns;
     m->active = m->active + active - *was_active;

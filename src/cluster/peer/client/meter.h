@@ -17,19 +17,22 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#define PEER_METER_SAMPLE_NS (250 * ZC_NS_PER_MS)
+#define PEER_METER_SAMPLE_NS (100 * ZC_NS_PER_MS)
+#define PEER_METER_REPORT_SAMPLES                                                                  \
+    10 /* fewer can show that a link is fast, but not that it is slow */
 #define PEER_METER_RECENT_NS (10 * ZC_NS_PER_S)
 
 struct peer_meter {
     pthread_mutex_t lock;
-    atomic_uint active;      /* responses; changed under the lock */
-    int64_t noted_ns;        /* the time of the last update */
-    int64_t sample_ns;       /* the running time of the current sample */
-    uint64_t sample_bytes;   /* its bytes */
-    uint64_t previous;       /* the rate of the sample before it */
-    _Atomic uint64_t best;   /* bytes per second; 0 until two samples are complete */
-    _Atomic uint64_t peak;   /* the highest value that `best` has ever had */
-    _Atomic int64_t best_ns; /* when that was measured */
+    atomic_uint active;       /* responses; changed under the lock */
+    int64_t noted_ns;         /* the time of the last update */
+    int64_t sample_ns;        /* the running time of the current sample */
+    uint64_t sample_bytes;    /* its bytes */
+    uint64_t previous;        /* the rate of the sample before it */
+    _Atomic uint64_t samples; /* since the meter last stood still for PEER_METER_RECENT_NS */
+    _Atomic uint64_t best;    /* bytes per second; 0 until two samples are complete */
+    _Atomic uint64_t peak;    /* the highest value that `best` has ever had */
+    _Atomic int64_t best_ns;  /* when that was measured */
 };
 
 void peer_meter_init(struct peer_meter *m);

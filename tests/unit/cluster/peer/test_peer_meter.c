@@ -41,7 +41,7 @@ static void receive(struct peer_meter *m, uint64_t rate, unsigned ms)
 
 static void the_waits_between_frames_do_not_count(void **state)
 {
-    for (unsigned i = 0; i < 25; i++) {
+    for (unsigned i = 0; i < 50; i++) {
         assert_int_equal(peer_intake(&peer, now), 0);
         now += 100 * ZC_NS_PER_MS;
         receive(&peer.intake, FAST, 20);
@@ -51,28 +51,31 @@ static void the_waits_between_frames_do_not_count(void **state)
 
 static void one_fast_sample_does_not_count(void **state)
 {
-    receive(&peer.intake, SLOW, 500);
-    receive(&peer.intake, FAST, 250);
-    receive(&peer.intake, SLOW, 500);
+    receive(&peer.intake, SLOW, 1000);
+    receive(&peer.intake, FAST, 100);
+    receive(&peer.intake, SLOW, 1000);
     assert_int_equal(peer_intake(&peer, now), SLOW);
 }
 
 static void a_link_is_slow_only_after_ten_seconds_without_a_fast_sample(void **state)
 {
-    receive(&peer.intake, FAST, 500);
+    receive(&peer.intake, FAST, 1000);
     receive(&peer.intake, SLOW, 10000);
     assert_int_equal(peer_intake(&peer, now), FAST);
-    receive(&peer.intake, SLOW, 250);
+    receive(&peer.intake, SLOW, 100);
     assert_int_equal(peer_intake(&peer, now), SLOW);
     assert_int_equal(peer.intake.peak, FAST);
     assert_int_equal(peer_intake(&peer, now + 60 * ZC_NS_PER_S), 0);
+    now += 60 * ZC_NS_PER_S;
+    receive(&peer.intake, SLOW, 900);
+    assert_int_equal(peer_intake(&peer, now), 0);
 }
 
 static void the_store_can_only_show_that_a_link_is_fast(void **state)
 {
-    receive(&peer.from_store, FAST, 500);
+    receive(&peer.from_store, FAST, 1000);
     assert_int_equal(peer_intake(&peer, now), 0);
-    receive(&peer.intake, SLOW, 500);
+    receive(&peer.intake, SLOW, 1000);
     assert_int_equal(peer_intake(&peer, now), FAST);
 }
 

@@ -424,6 +424,7 @@ static void test_server_reports_its_intake(void **state)
     assert_int_equal(zc_fetch_src_new(w->fetch, w->be, PT_IDENTITY, &src), 0);
     w->fakes[1].mode = FAKE_LATE; /* the previous owner delays the download, so a tick is sent */
     w->fakes[1].late_ms = 100;
+    w->peer->intake.samples = PEER_METER_REPORT_SAMPLES;
     w->peer->intake.best = 1234;
     w->peer->intake.best_ns = zc_now_ns();
     pt_object(w, 0, 1);
