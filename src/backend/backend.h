@@ -485,6 +485,8 @@ struct zc_req {
     struct zc_about *about;         /* GET, PUT; may be NULL */
     struct zc_latest *latest;       /* PUT, APPEND; may be NULL */
 
+    /* LIST: while this is false, other queued requests of the same priority go first. NULL: true. */
+    const _Atomic bool *awaited;
     bool after_timeout;    /* an earlier attempt has timed out; set by retry.c */
     bool patient;          /* the store is silent or answers very late; set by limit.c */
     bool health_check;     /* LIST: the result is unused, and the request must reach the store */

@@ -162,22 +162,28 @@ static bool limit_is_exempt(const struct limit *l, const struct limit_req *req)
     const struct zc_req *in = &req->base.in;
     if (req->background || in->after_timeout)
         return false;
-    /* A waiting reader goes first. But `zcache warm` lists with a reader's priority too. */
+    /* A waiting reader goes first. Listings keep to the window, because one caller can start many. */
     if (in->op < ZC_OP_WRITES && in->op != ZC_OP_LIST)
         return true;
     /* After an outage, the requests that fill the window may be stuck although the store is back. */
     return l->overload[in->op].silent;
 }
 
-/* Returns the first request of a queue that its overload window admits, or NULL. Locked. */
+/* Returns the first request of a queue that its overload window admits, or NULL. A listing that no
+ * application waits for comes last. Locked. */
 static struct zc_list *limit_first_admitted(struct limit *l, int prio)
 {
+    struct zc_list *unawaited = NULL;
     zc_list_each (struct limit_req, req, &l->queue[prio], link) {
-        enum zc_op op = req->base.in.op;
-        if (l->overload[op].running < limit_overload_window(l, op) || limit_is_exempt(l, req))
+        const struct zc_req *in = &req->base.in;
+        if (l->overload[in->op].running >= limit_overload_window(l, in->op) &&
+            !limit_is_exempt(l, req))
+            continue;
+        if (!in->awaited || *in->awaited)
             return &req->link;
+        unawaited = unawaited ? unawaited : &req->link;
     }
-    return NULL;
+    return unawaited;
 }
 
 /* Locked. */

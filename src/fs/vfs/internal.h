@@ -198,6 +198,7 @@ struct vfs_dir {
     int64_t marker_ns;       /* mtime of the directory marker in that listing; see zc_vfs_marker */
     bool listing;            /* a listing is in progress */
     bool wanted;             /* a caller needs that listing to the end, not just one name */
+    _Atomic bool awaited;    /* an application has waited for that listing */
     bool torn;               /* that listing may lack names that changed after it began */
     bool tried_index;        /* the cache index was already searched for a persisted listing */
     unsigned single_lookups; /* single-name lookups sent since the last listing */

@@ -257,6 +257,19 @@ def test_a_reader_does_not_wait_behind_a_warming_job(busy, background, store, co
     assert max(waits) < STALL_S[store] / 2
 
 
+def test_a_listing_does_not_wait_behind_those_of_a_warming_job(busy, background):
+    capacity, wanted = busy.capacity(), [f"wanted/{i}" for i in range(3)]
+    m = busy.namenode({f"{name}/file": b"" for name in wanted + [f"d/{i}" for i in range(100)]}, capacity)()
+    os.listdir(m.join("wanted"))
+    capacity.cost = lambda _: 1
+    job = background(m.warm, "d", timeout=600)
+    wait_for(lambda: capacity.requests > 45)  # The first ones were sent while the store was fast.
+    waits = [duration(os.listdir, m.join(name)) for name in wanted]
+    print(waits)
+    assert max(waits) < 10 and not job.done()
+    job.result()
+
+
 @pytest.mark.parametrize("store", ["s3", "hdfs", "directory"])
 @pytest.mark.parametrize("end", ["interrupt", "unmount"])
 def test_a_warming_job_on_a_busy_store_ends_at_once(busy, store, end):

@@ -359,6 +359,7 @@ void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
     if (l) /* before a cancel can come */
         *l = (struct listing){.req = {.op = ZC_OP_LIST,
                                       .prio = ZC_PRIO_DEMAND,
+                                      .awaited = &d->awaited,
                                       .token = at.token,
                                       .done = listing_page},
                               .v = v,

@@ -24,6 +24,7 @@ struct vfs_wait {
     const char *name; /* the name to wait for; NULL: wait for the whole listing */
     bool first;       /* wait only for the first page; d->partial_order then receives the rest */
     bool tree;        /* wait only for one page of a recursive listing */
+    bool background;  /* the waiter is warming or prefetch, and not an application */
     /* A cached listing must have begun after this contradiction (contradiction.h). One that is in
      * progress may be older, so the waiter checks that afterwards. */
     uint64_t contradiction;

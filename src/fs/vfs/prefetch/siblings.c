@@ -100,7 +100,7 @@ static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uin
         vfs_dir_unpin(v, d);
         return;
     }
-    *s = (struct sibling){.wait = {.first = true, .done = sibling_listed},
+    *s = (struct sibling){.wait = {.first = true, .background = true, .done = sibling_listed},
                           .v = v,
                           .run = {.d = d,
                                   .bytes = run->bytes,

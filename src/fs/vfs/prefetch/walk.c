@@ -79,6 +79,7 @@ static int walk_push(struct walk *k, struct vfs_dir *d)
     wd->walk = k;
     wd->d = d;
     wd->wait.done = walk_listed;
+    wd->wait.background = true;
     zc_list_push_front(&k->todo, &wd->link);
     return 0;
 }

@@ -63,6 +63,7 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
     bool start = !d->listing;
     uint32_t most = w ? VFS_BIG_DIR : list_background_limit(d);
     d->wanted = (w && !w->name && !w->first) || (d->listing && d->wanted);
+    d->awaited = (w && !w->background) || (d->listing && d->awaited);
     if (start) {
         vfs_bookmark_drop(d);
         d->torn = false;
@@ -83,7 +84,7 @@ void vfs_list_more(struct zc_vfs *v, struct vfs_dir *d)
     bool continues = vfs_bookmark_take(v, d, &at);
     if (continues) {
         d->listing = true;
-        d->wanted = false;
+        d->wanted = d->awaited = false;
         d->list_log_position = vfs_changes_now(d);
     }
     pthread_mutex_unlock(&d->lock);
