@@ -44,7 +44,9 @@ static bool throttle_link_is_full(const struct fetch_throttle *t)
     double expected_ns = wait_ns + beside->bytes * alone->body_ns / alone->bytes;
     double delay = (beside->wait_ns + beside->body_ns) / expected_ns - 1;
     double full_delay = ZC_MAX(throttle_in_flight(beside) / throttle_in_flight(alone) - 1, 0.0);
-    return delay > THROTTLE_SLOWDOWN * full_delay + THROTTLE_MARGIN / beside->downloads;
+    /* If the readers alone spend most of their time on bodies, half the evidence suffices. */
+    double share = alone->body_ns > alone->wait_ns ? THROTTLE_SLOWDOWN / 2 : THROTTLE_SLOWDOWN;
+    return delay > share * full_delay + THROTTLE_MARGIN / beside->downloads;
 }
 
 /* Returns the number of downloads that the link is known to carry: while a response is awaited, it
