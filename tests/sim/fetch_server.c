@@ -351,7 +351,7 @@ static void server_answers(void *arg, bool ends)
 {
     struct sim_attempt *t = arg;
     struct sim_chunk *c = t->chunk;
-    struct peer_child *child;
+    struct peer_child *child = NULL;
     if (t->closed)
         return;
     if (c->settled && (t->req.reach == ZC_REACH_PRESENT)) {
@@ -365,8 +365,9 @@ static void server_answers(void *arg, bool ends)
     if (server_directory(t))
         return;
     t->a.body.intake = peer_intake(&t->asked->peer, sim_now());
-    t->a.answer.n_refers = peer_referral_place(&t->asked->children, sim.set.nodes, &t->req,
-                                               t->a.object, &child, t->a.answer.refers);
+    if (!chunk_abroad(c, t->req.reach))
+        t->a.answer.n_refers = peer_referral_place(&t->asked->children, sim.set.nodes, &t->req,
+                                                   t->a.object, &child, t->a.answer.refers);
     if (t->a.answer.n_refers) {
         zc_stat_count(&t->asked->peer.stats.referred, 1);
         server_say(t, 307);
@@ -388,7 +389,8 @@ static void server_answers(void *arg, bool ends)
         no = 500; /* lets the run end */
     }
     if (no) {
-        zc_list_del(&child->link);
+        if (child)
+            zc_list_del(&child->link);
         free(child);
         server_say(t, no);
         return;
