@@ -31,6 +31,8 @@
 #define GRID_FULL_MEAN 1.15
 #define RUNS 3U /* of each job, whose times are added */
 #define PEER_MS 0.5
+#define STRAGGLER 30
+#define HICCUP_READS 500U
 
 struct job {
     const char *name;
@@ -45,6 +47,8 @@ struct job {
     double stream_mb;       /* per second and connection; 0: unlimited */
     double stall_ms;        /* the mean wait for a processor */
     double connect_ms;      /* for which each new connection occupies the daemon */
+    double hiccup_ms;       /* for which the store begins no response, once in HICCUP_READS */
+    double stragglers;      /* the share of responses that take STRAGGLER times as long to begin */
     double step_ms;         /* computation after each batch */
     double on_peers; /* the share of files that peers have; their prefetch ends without data */
     double later_latency, later_link; /* factors that apply after a quarter of the epoch */
@@ -74,6 +78,7 @@ struct world {
     struct file files[FILES_MAX];
     unsigned order[FILES_MAX], queue[FILES_MAX], opens[FILES_MAX / GROUP];
     unsigned opened, read, queued, taken, idle_readers, prefetches, idle_connections;
+    double store_from_ms;            /* the end of the store's last hiccup */
     double runs_from_ms;             /* the start of the daemon's current or next time slice */
     struct event events[EVENTS_MAX]; /* a binary heap */
     unsigned events_n;
@@ -175,7 +180,8 @@ static void prefetch(struct world *w)
 static void finish_read(struct world *w)
 {
     const double turnaround_ms = 0.1;
-    w->read++;
+    if (++w->read % HICCUP_READS == HICCUP_READS / 10)
+        w->store_from_ms = w->now_ms + w->job.hiccup_ms;
     if (w->job.step_ms == 0 || w->read % BATCH) {
         schedule(w, w->now_ms + turnaround_ms, OPEN, NULL);
         return;
@@ -262,6 +268,8 @@ static void start_mount(struct world *w)
         double size = fmin(job->kib * KIB * log_normal(&w->random, job->sizes), 8 * KIB * KIB);
         w->files[i].size = ceil(size);
         w->files[i].latency_ms = job->latency_ms * log_normal(&w->random, job->scatter);
+        if (job->stragglers > 0 && uniform(&w->random) < job->stragglers)
+            w->files[i].latency_ms *= STRAGGLER;
         w->files[i].on_peer = uniform(&w->random) < job->on_peers;
         unsigned other = (unsigned)(uniform(&w->random) * (i + 1));
         w->order[i] = w->order[other];
@@ -290,7 +298,9 @@ static double run(const struct job *job, enum policy policy, uint64_t seed)
     while (w->read < w->job.files) {
         struct event e = next_event(w);
         w->now_ms = e.ms;
-        if (e.kind == SEND) {
+        if (e.kind == SEND && e.file->sent == 0 && w->now_ms < w->store_from_ms) {
+            schedule(w, w->store_from_ms, SEND, e.file);
+        } else if (e.kind == SEND) {
             send_segment(w, e.file);
         } else if (runs_at(w) > w->now_ms) {
             schedule(w, runs_at(w), e.kind, e.file);
@@ -324,6 +334,12 @@ static const struct job jobs[] = {
     {"busy processors", 8, 100, 30, IDLE, 1.1, .stall_ms = 20},
     {"slow setup of connections", 8, 100, 30, IDLE, 1.1, .stall_ms = 2, .connect_ms = 10},
     {"very busy processors", 8, 100, 20, IDLE, 1.15, .sizes = 1, .scatter = 0.3, .stall_ms = 60},
+    {"short hiccups", 4, 100, 40, IDLE, 1.1, .scatter = 0.1, .hiccup_ms = 150},
+    {"long hiccups", 4, 100, 40, IDLE, 1.1, .scatter = 0.3, .hiccup_ms = 2000},
+    {"hiccups, many readers", 16, 100, 40, IDLE, 1.1, .scatter = 0.3, .hiccup_ms = 500},
+    {"hiccups, slow connections", 4, 1000, 20, IDLE, 1.1, .stream_mb = 80, .hiccup_ms = 500},
+    {"stragglers", 4, 100, 40, IDLE, 1.1, .scatter = 0.3, .stragglers = 0.02},
+    {"stragglers, slow connections", 8, 1000, 20, IDLE, 1.1, .stream_mb = 80, .stragglers = 0.02},
     {"chunks on slow connections", 4, 6000, 20, 0.05, 1.15, .files = 500, .sizes = 0.3,
      .scatter = 0.3, .stream_mb = 80},
     {"half the files on peers", 4, 100, 100, IDLE, 1.1, .scatter = 0.3, .on_peers = 0.5},
@@ -349,6 +365,8 @@ static const struct job jobs[] = {
     {"a full link, mixed sizes", 4, 30, 20, 4, 1.25, .ranks = 4, .sizes = 1.5, .buffer_ms = 10},
     {"a full link, deep buffers", 4, 100, 20, 8, 1.25, .ranks = 4, .sizes = 0.5, .buffer_ms = 4000},
     {"a full link, busy processors", 4, 100, 30, 6, 1.25, .ranks = 4, .stall_ms = 20},
+    {"a full link, hiccups", 4, 100, 30, 6, 1.25, .ranks = 4, .hiccup_ms = 2000},
+    {"a full link, stragglers", 4, 100, 30, 6, 1.25, .ranks = 4, .stragglers = 0.02},
     {"a full link, short steps", 4, 100, 10, 16, 1.25, .ranks = 4, .step_ms = 100},
 };
 

@@ -6,19 +6,20 @@
 #include "data/fetch/internal.h"
 
 #define THROTTLE_MEMORY 32.0        /* downloads that a sample represents, at least */
+#define THROTTLE_ROUNDS 8.0         /* the same, for each reader */
 #define THROTTLE_ALONE 0.25         /* so few prefetches for each read count as none */
 #define THROTTLE_SLOWDOWN (1 / 3.0) /* the share of a full link's slowdown that is evidence */
-#define THROTTLE_MARGIN 2.0         /* a further delay of so many downloads may be chance */
+#define THROTTLE_HICCUP 1.2         /* so many slow downloads of each reader may be chance */
+#define THROTTLE_MARGIN 2.0         /* likewise, a further delay of so many downloads */
 #define THROTTLE_LEAST 4.0          /* the lowest limit on concurrent prefetches */
-/* Evidence lasts for so many reads per prefetch that it took, which bounds the cost of new evidence. */
+/* Evidence lasts for so many reads per prefetch that it took, which bounds the cost of renewing
+ * it. */
 #define THROTTLE_LIFETIME 12U
 #define THROTTLE_LIFETIME_MAX 768U
-#define THROTTLE_DOUBT 16U /* doubtful evidence ages so many times as fast */
-#define THROTTLE_FAR 4U    /* the ratio that causes doubt, and by which a repetition reduces it */
 
 void fetch_throttle_init(struct fetch_throttle *t)
 {
-    *t = (struct fetch_throttle){.doubt = THROTTLE_DOUBT};
+    *t = (struct fetch_throttle){0};
     pthread_mutex_init(&t->lock, NULL);
 }
 
@@ -33,20 +34,33 @@ static double throttle_in_flight(const struct throttle_sample *s)
     return (s->load.reads + s->load.prefetches) / s->downloads;
 }
 
+/* Returns the factor by which a full link would slow the downloads beside prefetch. */
+static double throttle_full_slowdown(const struct fetch_throttle *t)
+{
+    return ZC_MAX(throttle_in_flight(&t->beside) / throttle_in_flight(&t->alone), 1.0);
+}
+
+/* Returns the time that downloads would take alone. Only a body's time depends on its size. */
+static double throttle_expected_ns(const struct throttle_sample *alone, double downloads,
+                                   double bytes, double wait_ns)
+{
+    /* Load never shortens a wait, but the first downloads include the setup of connections. */
+    return ZC_MIN(downloads * alone->wait_ns / alone->downloads, wait_ns) +
+           bytes * alone->body_ns / alone->bytes;
+}
+
 static bool throttle_link_is_full(const struct fetch_throttle *t)
 {
-    const struct throttle_sample *alone = &t->alone, *beside = &t->beside;
-    if (beside->downloads == 0)
+    const struct throttle_sample *s = &t->beside;
+    if (s->downloads == 0)
         return false;
-    /* Load never shortens a wait, but the first downloads include the setup of connections. */
-    double wait_ns = ZC_MIN(beside->downloads * alone->wait_ns / alone->downloads, beside->wait_ns);
-    /* Only a body's time depends on its size, so files of mixed sizes remain comparable. */
-    double expected_ns = wait_ns + beside->bytes * alone->body_ns / alone->bytes;
-    double delay = (beside->wait_ns + beside->body_ns) / expected_ns - 1;
-    double full_delay = ZC_MAX(throttle_in_flight(beside) / throttle_in_flight(alone) - 1, 0.0);
-    /* If the readers alone spend most of their time on bodies, half the evidence suffices. */
-    double share = alone->body_ns > alone->wait_ns ? THROTTLE_SLOWDOWN / 2 : THROTTLE_SLOWDOWN;
-    return delay > share * full_delay + THROTTLE_MARGIN / beside->downloads;
+    double expected_ns = throttle_expected_ns(&t->alone, s->downloads, s->bytes, s->wait_ns);
+    double delay = (s->wait_ns + s->body_ns) / expected_ns - 1;
+    double readers = s->load.reads / s->downloads;
+    double share = ZC_MAX(THROTTLE_SLOWDOWN, THROTTLE_HICCUP * readers / s->downloads);
+    if (t->alone.body_ns > t->alone.wait_ns) /* the link is busy even without prefetch */
+        share /= 2;
+    return delay > share * (throttle_full_slowdown(t) - 1) + THROTTLE_MARGIN / s->downloads;
 }
 
 /* Returns the number of downloads that the link is known to carry: while a response is awaited, it
@@ -58,21 +72,6 @@ static double throttle_known_capacity(const struct throttle_sample *alone)
     return throttle_in_flight(alone) * ZC_MAX(alone->wait_ns / (alone->body_ns + 1), 1.0);
 }
 
-/* Evidence ages faster if the link is known to carry far more, because a stall of the daemon is then
- * the likelier cause. Each repetition reduces that doubt: a full link delivers tiny bodies at once. */
-static void throttle_age_evidence(struct fetch_throttle *t)
-{
-    zc_assert_locked(&t->lock);
-    bool doubtful =
-        throttle_known_capacity(&t->alone) > THROTTLE_FAR * throttle_in_flight(&t->beside);
-    t->lifetime -= ZC_MIN(doubtful ? t->doubt : 1, t->lifetime);
-    if (t->lifetime > 0)
-        return;
-    if (doubtful && throttle_link_is_full(t))
-        t->doubt = ZC_MAX(t->doubt / THROTTLE_FAR, 1U);
-    t->beside = (struct throttle_sample){0};
-}
-
 /* Adds a reader's complete download to its sample. */
 static void throttle_record(struct fetch_throttle *t, const struct throttle_download *d)
 {
@@ -82,18 +81,21 @@ static void throttle_record(struct fetch_throttle *t, const struct throttle_down
     double prefetches = (t->integral.prefetches - d->integral.prefetches) / took_ns;
     bool is_alone = prefetches <= THROTTLE_ALONE * reads || t->alone.downloads == 0;
     struct throttle_sample *s = is_alone ? &t->alone : &t->beside;
-    double kept = 1 - 1 / ZC_MAX(THROTTLE_MEMORY, 2 * reads);
+    double kept = 1 - 1 / ZC_MAX(THROTTLE_MEMORY, THROTTLE_ROUNDS * reads);
     s->downloads = kept * s->downloads + 1;
     s->bytes = kept * s->bytes + (double)d->bytes;
-    s->wait_ns = kept * s->wait_ns + (double)(d->first_byte_ns - d->began_ns);
-    s->body_ns = kept * s->body_ns + (double)(t->changed_ns - d->first_byte_ns);
     s->load.reads = kept * s->load.reads + reads;
     s->load.prefetches = kept * s->load.prefetches + prefetches;
-    if (is_alone && t->beside.downloads > 0)
-        throttle_age_evidence(t);
+    double wait_ns = (double)(d->first_byte_ns - d->began_ns), counted = 1;
+    if (!is_alone) { /* a longer delay than a full link explains has another cause */
+        double expected_ns = throttle_expected_ns(&t->alone, 1, (double)d->bytes, wait_ns);
+        counted = ZC_MIN(expected_ns * throttle_full_slowdown(t) / took_ns, 1.0);
+    }
+    s->wait_ns = kept * s->wait_ns + counted * wait_ns;
+    s->body_ns = kept * s->body_ns + counted * (took_ns - wait_ns);
+    if (is_alone && (t->lifetime == 0 || --t->lifetime == 0))
+        t->beside = (struct throttle_sample){0};
     t->growth = throttle_link_is_full(t) ? 0 : t->growth + !is_alone;
-    if (t->growth > THROTTLE_MEMORY)
-        t->doubt = THROTTLE_DOUBT;
 }
 
 /* Changes the number of downloads in flight of d's kind. */

@@ -3,15 +3,17 @@
  * The prefetch throttle: prefetch runs unless there is evidence that the link is full.
  *
  * On a full link, each download slows down in proportion to the number in flight. The throttle
- * therefore keeps two samples of the readers' recent downloads: those that ran alone, and those that
- * ran beside prefetch. The link counts as full while the second sample shows a good part of that
- * slowdown, and prefetch then starts only when no reader waits. The samples are compared again after
- * each download, so the pause ends as soon as the readers turn out to be as slow without prefetch,
- * and at the latest when the evidence expires.
+ * therefore keeps two samples of the readers' recent downloads: those that ran alone, and those
+ * that ran beside prefetch. The link counts as full while the second sample shows a good part of
+ * that slowdown, and more than one hiccup of the store or the machine could cause. Prefetch then
+ * starts only when no reader waits. The samples are compared again after each download, so the
+ * pause ends as soon as the readers turn out to be as slow without prefetch, and at the latest when
+ * the evidence expires.
  *
  * Prefetch cannot be recalled, so it starts with as many downloads as the link has been seen to
- * carry while one response is awaited. For a distant store, that is no restriction. Each download of
- * a reader that yields no evidence allows one more, and so does each prefetch while no reader waits.
+ * carry while one response is awaited. For a distant store, that is no restriction. Each download
+ * of a reader that yields no evidence allows one more, and so does each prefetch while no reader
+ * waits.
  *
  * Threads: any, but one at a time for each download. The lock is a leaf lock.
  */
@@ -49,7 +51,6 @@ struct fetch_throttle {
     int64_t changed_ns;
     struct throttle_sample alone, beside;
     unsigned lifetime; /* of `beside`: the downloads that readers may still make alone */
-    unsigned doubt;    /* see throttle_age_evidence */
     double growth;     /* of the limit, since the link last counted as full */
 };
 
