@@ -25,6 +25,7 @@ struct stride_walk {
     uint32_t period, phase; /* picks[phase] applies to the next file */
     uint32_t ahead;         /* picks that are still to be passed */
     uint32_t taken;
+    bool again;   /* the reader repeats a pass whose files have been evicted */
     bool crosses; /* the pattern has come from another directory, so it may leave this one */
 };
 
@@ -136,7 +137,9 @@ static bool walk_take(const struct zc_vfs *v, struct stride_walk *w, uint32_t *i
         bool picks = w->picks[w->phase];
         w->phase = (w->phase + 1) % w->period;
         w->ahead -= picks;
-        found = picks && !entry_is_picked(d, *index) && !size_is_large(v, entry_size(d, *index));
+        bool fetched = w->again ? d->groups[*index / GROUP].unread & group_bit(*index)
+                                : entry_is_picked(d, *index);
+        found = picks && !fetched && !size_is_large(v, entry_size(d, *index));
     }
     if (found) {
         struct vfs_group *group = &d->groups[*index / GROUP];
@@ -191,6 +194,7 @@ bool stride_prefetch(struct zc_vfs *v, struct vfs_dir *d, const struct open_even
                                     .in_order = true,
                                     .imminent = true,
                                     .limited = true},
+                            .again = e->evicted,
                             .period = history_period(&h),
                             .ahead = e->marked ? AHEAD_MOST : AHEAD_FIRST};
     if (w.period == 0)
