@@ -24,6 +24,9 @@
  * and for pieces of its own. */
 #define PEER_HOLDER_FILL 0.875
 #define PEER_OWNER_FILL 0.9375
+/* PEER_HOLDER_FILL for a prefetch. Reads also add copies, which later make way for the node's own
+ * pieces, but a prefetch adds only held ones. */
+#define PEER_PREFETCH_FILL 0.5
 
 /* An exponential backoff; initialize it to zero. */
 struct peer_backoff {
