@@ -334,6 +334,7 @@ struct zc_vfs {
     pthread_mutex_t prefetch_lock;
     struct prefetch_engine prefetch;
     struct zc_tallies tallies; /* the misses of spans (prefetch/spans.c), without a cluster */
+    unsigned tally_reports;    /* changes whose result is awaited; under ops_lock */
     struct vfs_follows follows;
     struct vfs_views views;
     _Atomic uint64_t refresh_checks[256]; /* see refresh_should_check */

@@ -46,6 +46,15 @@ struct stride {
 
 enum span_type { SPAN_SMALL_FILES, SPAN_LARGE_FILES };
 
+/* A change of a tally on behalf of a directory entry. Callers embed it as their first member. */
+struct span_report {
+    struct zc_vfs *v;
+    uint64_t key;
+    uint64_t node; /* the entry's inode */
+    /* Receives the tally's bits. The entry's directory is pinned, and its source stays in place. */
+    void (*counted)(const struct span_report *r, struct vfs_dir *d, uint32_t index, uint64_t bits);
+};
+
 /* The prefetch that an open calls for. */
 enum trigger {
     TRIGGER_NONE,
@@ -140,9 +149,13 @@ void span_note_owner(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 bool span_reads_own_files(const struct zc_vfs *v, const struct vfs_dir *d);
 /* Returns the key of a span's tally, which is the same on all nodes. */
 uint64_t span_key(const struct vfs_dir *d, enum span_type type, uint32_t first, uint32_t rows);
-/* Changes a tally, in the cluster if there is one. `done` may be NULL, and may run during the
- * call. */
-void span_tally(struct zc_vfs *v, struct zc_tally_change change, zc_tally_fn *done, void *user);
+/* Changes a tally, in the cluster if there is one. */
+void span_tally(struct zc_vfs *v, struct zc_tally_change change);
+/* Likewise sets bits, and passes the result to a copy of the `size` bytes that begin with r. That may
+ * happen during the call, and does not happen if the directory or its source is gone by then. */
+void span_report(const struct span_report *r, size_t size, uint64_t set);
+/* Waits until no report awaits its result. */
+void span_await_reports(struct zc_vfs *v);
 /* Reports the consumption of a large file to the cluster, and fetches what the job's other nodes
  * have made likely. */
 void large_share(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);

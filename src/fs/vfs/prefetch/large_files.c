@@ -158,24 +158,14 @@ unsigned large_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index, b
     return large_take_of_group(v, d, index, at, runs, n);
 }
 
-/* A consumed file whose group's tally is being changed. The tally is the cluster's history of the
- * group, with the prefetched files in its upper half. */
-struct large_report {
-    struct zc_vfs *v;
-    uint64_t key, node;
-};
-
-static void large_counted(void *user, uint64_t bits)
+/* A tally is the cluster's history of a group, with the prefetched files in its upper half. */
+static void large_counted(const struct span_report *report, struct vfs_dir *d, uint32_t index,
+                          uint64_t bits)
 {
-    zc_autofree struct large_report *report = user;
     struct zc_vfs *v = report->v;
     struct large_files history = {.consumed = (uint32_t)bits, .prefetched = bits >> GROUP};
     struct engine_run runs[LARGE_GAIN];
-    uint32_t index = 0;
     unsigned n = 0;
-    struct vfs_dir *d = v->ending ? NULL : vfs_dir_containing(v, report->node, &index);
-    if (!d)
-        return;
     pthread_mutex_lock(&d->lock);
     /* Without another node's files, large_note has decided already. */
     if (index / GROUP < d->groups_n && entry_size(d, index) && !span_reads_own_files(v, d) &&
@@ -189,8 +179,7 @@ static void large_counted(void *user, uint64_t bits)
             taken.set |= (uint64_t)group_bit(runs[i].from) << GROUP;
     }
     if (taken.set)
-        span_tally(v, taken, NULL, NULL);
-    vfs_dir_unpin(v, d);
+        span_tally(v, taken);
 }
 
 void large_share(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
@@ -199,13 +188,12 @@ void large_share(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
     bool consumed =
         index / GROUP < d->groups_n && d->groups[index / GROUP].large.consumed & group_bit(index);
     pthread_mutex_unlock(&d->lock);
-    struct large_report *report = consumed && v->cfg.tally ? malloc(sizeof(*report)) : NULL;
-    if (!report)
+    if (!consumed || !v->cfg.tally)
         return;
     span_note_owner(v, d, index);
-    *report = (struct large_report){.v = v,
-                                    .key = span_key(d, SPAN_LARGE_FILES, index / GROUP * GROUP, 1),
-                                    .node = vfs_node(d->id, index)};
-    span_tally(v, (struct zc_tally_change){.key = report->key, .set = group_bit(index)},
-               large_counted, report);
+    struct span_report report = {.v = v,
+                                 .key = span_key(d, SPAN_LARGE_FILES, index / GROUP * GROUP, 1),
+                                 .node = vfs_node(d->id, index),
+                                 .counted = large_counted};
+    span_report(&report, sizeof(report), group_bit(index));
 }

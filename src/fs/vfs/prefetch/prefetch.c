@@ -25,6 +25,7 @@ void vfs_prefetch_init(struct zc_vfs *v)
 
 void vfs_prefetch_free(struct zc_vfs *v)
 {
+    span_await_reports(v);
     engine_free(&v->prefetch);
     zc_tallies_free(&v->tallies);
 }

@@ -30,9 +30,7 @@
 
 /* A miss whose tally is being changed. */
 struct span_miss {
-    struct zc_vfs *v;
-    uint64_t key;
-    uint64_t node;   /* the inode of the entry that has missed */
+    struct span_report report;
     uint32_t first;  /* the span's first entry: in that directory, or with siblings in its parent */
     uint32_t length; /* the entries of that directory that lie in the span */
     uint32_t rows;   /* the siblings that the span has bits for; 1: none */
@@ -46,7 +44,8 @@ uint64_t span_key(const struct vfs_dir *d, enum span_type type, uint32_t first, 
     return zc_hash64(zc_hash64(seed, source, strlen(source)), path, strlen(path));
 }
 
-void span_tally(struct zc_vfs *v, struct zc_tally_change change, zc_tally_fn *done, void *user)
+static void span_change(struct zc_vfs *v, struct zc_tally_change change, zc_tally_fn *done,
+                        void *user)
 {
     if (v->cfg.tally) {
         v->cfg.tally(v->cfg.part.user, change, done, user);
@@ -55,6 +54,65 @@ void span_tally(struct zc_vfs *v, struct zc_tally_change change, zc_tally_fn *do
     uint64_t bits = zc_tallies_change(&v->tallies, change, zc_now_ns());
     if (done)
         done(user, bits);
+}
+
+void span_tally(struct zc_vfs *v, struct zc_tally_change change)
+{
+    span_change(v, change, NULL, NULL);
+}
+
+/* Returns the pinned directory of an inode, and begins an operation that keeps its source. */
+static struct vfs_dir *span_enter(struct zc_vfs *v, uint64_t node, uint32_t *index,
+                                  struct vfs_op *op)
+{
+    struct vfs_dir *d = v->ending ? NULL : vfs_dir_containing(v, node, index);
+    if (d && vfs_op_begin(v, op, d->src, NULL) < 0) {
+        vfs_dir_unpin(v, d);
+        return NULL;
+    }
+    return d;
+}
+
+static void span_count_reports(struct zc_vfs *v, int change)
+{
+    pthread_mutex_lock(&v->ops_lock);
+    v->tally_reports += (unsigned)change;
+    if (v->tally_reports == 0 && v->ending)
+        pthread_cond_broadcast(&v->ops_idle);
+    pthread_mutex_unlock(&v->ops_lock);
+}
+
+static void span_reported(void *user, uint64_t bits)
+{
+    zc_autofree struct span_report *r = user;
+    struct vfs_op op;
+    uint32_t index = 0;
+    struct vfs_dir *d = span_enter(r->v, r->node, &index, &op);
+    if (d) {
+        r->counted(r, d, index, bits);
+        vfs_dir_unpin(r->v, d);
+        vfs_op_end(r->v, &op);
+    }
+    span_count_reports(r->v, -1);
+}
+
+/* The request is no operation of the source, because its removal would wait for a paused node. */
+void span_report(const struct span_report *r, size_t size, uint64_t set)
+{
+    struct span_report *copy = malloc(size);
+    if (!copy)
+        return;
+    memcpy(copy, r, size);
+    span_count_reports(r->v, 1);
+    span_change(r->v, (struct zc_tally_change){.key = r->key, .set = set}, span_reported, copy);
+}
+
+void span_await_reports(struct zc_vfs *v)
+{
+    pthread_mutex_lock(&v->ops_lock);
+    while (v->tally_reports)
+        pthread_cond_wait(&v->ops_idle, &v->ops_lock);
+    pthread_mutex_unlock(&v->ops_lock);
 }
 
 void span_note_owner(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
@@ -134,7 +192,7 @@ static bool span_is_varied(uint64_t bits, uint32_t rows, uint32_t siblings)
  * that does not jump between them has passed the files that it has not read. */
 static bool span_fetch_siblings(const struct span_miss *m, struct vfs_dir *d, uint64_t bits)
 {
-    struct zc_vfs *v = m->v;
+    struct zc_vfs *v = m->report.v;
     struct engine_run run;
     uint32_t index = 0;
     struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
@@ -168,15 +226,13 @@ static uint64_t span_own_bits(const struct span_miss *m)
     return UINT64_MAX >> (SPAN_BITS - width) << m->row * width;
 }
 
-static void span_counted(void *user, uint64_t bits)
+static void span_counted(const struct span_report *r, struct vfs_dir *d, uint32_t index,
+                         uint64_t bits)
 {
-    zc_autofree struct span_miss *m = user;
-    struct zc_vfs *v = m->v;
-    struct zc_tally_change change = {.key = m->key};
-    uint32_t index = 0;
-    bool is_due = span_is_wanted(bits, m->length) && !v->ending;
-    struct vfs_dir *d = is_due ? vfs_dir_containing(v, m->node, &index) : NULL;
-    if (!d)
+    const struct span_miss *m = zc_container_of(r, const struct span_miss, report);
+    struct zc_vfs *v = r->v;
+    struct zc_tally_change change = {.key = r->key};
+    if (!span_is_wanted(bits, m->length))
         return;
     if (m->rows > 1 && span_fetch_siblings(m, d, bits)) {
         change.clear = UINT64_MAX;
@@ -185,13 +241,13 @@ static void span_counted(void *user, uint64_t bits)
         change.clear = span_own_bits(m);
     }
     if (change.clear && !span_reads_own_files(v, d))
-        span_tally(v, change, NULL, NULL);
-    vfs_dir_unpin(v, d);
+        span_tally(v, change);
 }
 
 void span_note_miss(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
-    struct span_miss m = {.v = v, .node = vfs_node(d->id, index), .rows = 1};
+    struct span_miss m = {
+        .report = {.v = v, .node = vfs_node(d->id, index), .counted = span_counted}, .rows = 1};
     pthread_mutex_lock(&d->lock);
     uint32_t n = d->state == VFS_LISTED ? d->n : 0;
     pthread_mutex_unlock(&d->lock);
@@ -206,29 +262,26 @@ void span_note_miss(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
         m.first = place - m.row;
         m.length = n;
         bit += m.row * (SPAN_BITS / m.rows);
-        m.key = span_key(parent, SPAN_SMALL_FILES, m.first, m.rows);
+        m.report.key = span_key(parent, SPAN_SMALL_FILES, m.first, m.rows);
         vfs_dir_unpin(v, parent);
     } else if (v->cfg.tally) {
         uint32_t last = (ZC_MAX(n / GROUP, 1U) - 1) * GROUP;
         m.first = ZC_MIN(index - index % GROUP, last);
         m.length = m.first == last ? n - last : GROUP;
         bit -= m.first;
-        m.key = span_key(d, SPAN_SMALL_FILES, m.first, m.rows);
+        m.report.key = span_key(d, SPAN_SMALL_FILES, m.first, m.rows);
     } else {
         return; /* the directory's own group has all the misses */
     }
-    struct span_miss *copy = malloc(sizeof(*copy));
-    if (!copy)
-        return;
-    *copy = m;
-    span_tally(v, (struct zc_tally_change){.key = m.key, .set = 1ULL << bit}, span_counted, copy);
+    span_report(&m.report, sizeof(m), 1ULL << bit);
 }
 
 void span_note_store_miss(void *vfs, uint64_t node)
 {
     struct zc_vfs *v = vfs;
     uint32_t index = 0;
-    struct vfs_dir *d = vfs_dir_containing(v, node, &index);
+    struct vfs_op op;
+    struct vfs_dir *d = span_enter(v, node, &index, &op);
     if (!d)
         return;
     span_note_owner(v, d, index);
@@ -239,4 +292,5 @@ void span_note_store_miss(void *vfs, uint64_t node)
         vfs_dir_unpin(v, parent);
     }
     vfs_dir_unpin(v, d);
+    vfs_op_end(v, &op);
 }
