@@ -42,8 +42,9 @@ struct engine_run {
     /* Likewise: its reader is about to reach it; the estimated size of its data set. */
     bool imminent;
     uint64_t data_set_bytes;
-    uint32_t refetch_from; /* likewise: earlier entries are omitted if they have been opened */
-    uint64_t unused_kinds; /* likewise: files whose feedback_kind has such a bit are omitted */
+    uint32_t refetch_from;     /* likewise: earlier entries are omitted if they have been opened */
+    uint64_t unused_kinds;     /* likewise: files whose feedback_kind has such a bit are omitted */
+    uint32_t unused_positions; /* likewise: entries with such a bit in their group are omitted */
     bool for_cluster; /* likewise: any node may read the files, so one copy of each is enough */
     bool owned;       /* with for_cluster: only the files that this node owns are fetched */
 };

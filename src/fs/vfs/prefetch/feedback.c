@@ -133,6 +133,7 @@ void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uin
             f->unread = ZC_MIN(f->unread, UNREAD_ALLOWANCE + f->read + f->passed);
         f->read += size;
         f->kinds |= kind;
+        f->positions |= (uint32_t)(a.level == 1) << index % GROUP;
         feedback_visit(f, a.index);
         /* The files of one sample may be read in any order, so a large directory ignores theirs. */
         float position = (float)a.index + (a.d->n < ORDER_ENTRIES ? within : 0);
@@ -212,6 +213,14 @@ bool feedback_jumps(const struct prefetch_feedback *f)
     return __builtin_popcount(f->turns) > 2;
 }
 
+uint32_t feedback_unused_positions(const struct prefetch_feedback *f, uint32_t n)
+{
+    /* An epoch has reached most positions after 2n reads. */
+    bool selects =
+        n < GROUP && f->reads >= 2 * n && (uint32_t)__builtin_popcount(f->positions) <= n / 2;
+    return selects ? ~f->positions : 0;
+}
+
 void feedback_earn(struct zc_vfs *v, struct vfs_dir *d)
 {
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
@@ -239,14 +248,19 @@ static bool groups_are_sparse(const struct vfs_dir *d)
 uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries)
 {
     uint64_t kinds = 0;
+    uint32_t n = 0;
     bool sparse = false;
     /* A hit has earned credit at several levels, so each of them pays. */
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
          ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
         struct prefetch_feedback *f = &a.d->feedback;
         bool jumps = feedback_jumps(f);
-        if (a.level == 0)
+        if (a.level == 0) {
+            n = d->n;
             sparse = groups_are_sparse(d);
+        } else if (a.level == 1 && feedback_unused_positions(f, n)) {
+            sparse = true;
+        }
         if (f->visits >= DATA_SET_VISITS) {
             if (jumps && sparse) {
                 ascent_next(&a, false);

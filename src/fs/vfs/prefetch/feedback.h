@@ -17,10 +17,11 @@ struct zc_vfs;
 
 /* The state of one directory, which covers its whole subtree. Under vfs_dir.lock. */
 struct prefetch_feedback {
-    uint64_t read;   /* bytes of the files that were opened uncached or newly prefetched */
-    uint64_t unread; /* bytes of the prefetched files that were not opened yet */
-    uint64_t passed; /* the part of `unread` that a reader in listing order has left behind */
-    uint64_t kinds;  /* the union of feedback_kind over the files that were read */
+    uint64_t read;      /* bytes of the files that were opened uncached or newly prefetched */
+    uint64_t unread;    /* bytes of the prefetched files that were not opened yet */
+    uint64_t passed;    /* the part of `unread` that a reader in listing order has left behind */
+    uint64_t kinds;     /* the union of feedback_kind over the files that were read */
+    uint32_t positions; /* one bit for their index, modulo 32, in the subdirectories */
     /* The entries through which those files were reached. A visit ends when the entry changes. */
     uint32_t last, lowest, highest;
     uint32_t turns;    /* one bit per recent visit: it was a long jump that changed the direction */
@@ -53,6 +54,10 @@ struct data_set {
     bool shuffled;     /* its readers jump, and are proven not to be workers in listing order */
     bool wasteful;     /* other readers are leaving much of the prefetched data unread */
 };
+
+/* Returns the positions that a job avoids in the subdirectories, which have n entries, as one does
+ * that takes every third frame of its clips. Under the directory's lock. */
+uint32_t feedback_unused_positions(const struct prefetch_feedback *f, uint32_t n);
 
 /* Returns a Bloom filter of one name without its digits, which samples tend to have in common. */
 uint64_t feedback_kind(const char *name);

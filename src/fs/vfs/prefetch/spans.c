@@ -202,6 +202,7 @@ static bool span_fetch_siblings(const struct span_miss *m, struct vfs_dir *d, ui
     uint32_t siblings = ZC_MIN(m->rows, parent->n - ZC_MIN(m->first, parent->n));
     bool jumps = feedback_jumps(&parent->feedback);
     uint64_t kinds = parent->feedback.kinds;
+    uint32_t unused = feedback_unused_positions(&parent->feedback, m->length);
     pthread_mutex_unlock(&parent->lock);
     bool wanted = jumps && span_is_wanted(bits, siblings * m->length) &&
                   span_is_varied(bits, m->rows, siblings) && span_run(v, parent, &run);
@@ -209,6 +210,7 @@ static bool span_fetch_siblings(const struct span_miss *m, struct vfs_dir *d, ui
         run.d = vfs_dir_of_node(v, vfs_node(parent->id, i));
         run.depth = 1;
         run.unused_kinds = ~kinds;
+        run.unused_positions = unused;
         if (!run.d)
             continue;
         if (!prefetch_after_listing(v, &run, sizeof(run), span_fetch_sibling))
