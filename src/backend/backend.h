@@ -488,7 +488,7 @@ struct zc_req {
     /* LIST: while this is false, other queued requests of the same priority go first. NULL: true. */
     const _Atomic bool *awaited;
     bool after_timeout;    /* an earlier attempt has timed out; set by retry.c */
-    bool patient;          /* the store is silent or answers very late; set by limit.c */
+    bool patient;          /* the store has recently answered late; set by limit.c */
     bool health_check;     /* LIST: the result is unused, and the request must reach the store */
     bool extends_manifest; /* LIST: the request has no result; see manifest.h */
     struct zc_locator *locator; /* GET; may be NULL */
@@ -523,12 +523,14 @@ struct zc_req {
     void *priv[ZC_LAYERS];    /* private state of each layer, the store first; NULL at submission */
 };
 
-/* Returns the stall timeout of one of the request's transfers, which is normally usual_ns. A
- * silent or very late store may have a long queue, which every further attempt would lengthen. */
+/* Returns the stall timeout of one of the request's transfers, which is normally usual_ns. A store
+ * that answers late may have a long queue, which every further attempt would lengthen. A longer
+ * timeout leaves a third of the request's time for another attempt, in case of an outage. */
 static inline int64_t zc_req_transfer_stall_ns(const struct zc_req *req, int64_t usual_ns)
 {
-    int64_t ns = req->patient ? 2 * usual_ns : usual_ns;
-    return req->stall_ns ? ZC_MIN(ns, req->stall_ns) : ns;
+    int64_t left_ns = req->stall_ns ? req->stall_ns : INT64_MAX;
+    int64_t longer_ns = req->patient ? ZC_MIN(2 * usual_ns, left_ns / 3 * 2) : 0;
+    return ZC_MAX(ZC_MIN(usual_ns, left_ns), longer_ns);
 }
 
 /* The statistics of one source. */

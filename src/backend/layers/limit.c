@@ -28,6 +28,7 @@
 /* The overload window before any download has had a byte. Quick metadata says nothing about the
    disks or servers that have the data. */
 #define LIMIT_FIRST_GETS 8u
+#define LIMIT_RECENT_NS (60 * ZC_NS_PER_S) /* how long a late answer describes the store */
 
 struct limit {
     struct zc_layer layer; /* its lock is for all below but moved_ns */
@@ -43,7 +44,9 @@ struct limit {
     struct congestion congestion;
     _Atomic unsigned window; /* a copy of congestion.window for readers without the lock */
     struct overload overload[ZC_OP_N];
-    bool long_waits[ZC_OP_N]; /* the last answer took more than half of the usual stall timeout */
+    /* When the source's last answer came, if it took a quarter of the usual stall timeout; else 0. */
+    int64_t late_answer_ns;
+    int64_t very_late_answer_ns[ZC_OP_N]; /* the same for an operation, and half of the timeout */
     /* While an operation only times out, moved_ns at its first timeout; else 0. The answers to other
        operations must not keep its requests queued. */
     _Atomic int64_t silent_ns[ZC_OP_N];
@@ -156,6 +159,11 @@ static unsigned limit_overload_window(const struct limit *l, enum zc_op op)
     return ZC_MAX(ZC_MIN(first, LIMIT_FIRST_GETS), l->first_gets);
 }
 
+static bool limit_is_recent(int64_t answer_ns)
+{
+    return answer_ns && zc_now_ns() - answer_ns < LIMIT_RECENT_NS;
+}
+
 /* Returns true if a request may start although the overload window is full. Locked. */
 static bool limit_is_exempt(const struct limit *l, const struct limit_req *req)
 {
@@ -194,7 +202,9 @@ static void limit_judge_load(struct limit *l, const struct limit_req *req, bool 
     if (l->overload[in->op].silent && in->silence.timed_out && !l->silent_ns[in->op])
         l->silent_ns[in->op] = ZC_MAX(atomic_load(&l->moved_ns), req->since_ns);
     if (answered && in->silence.timeout_ns) {
-        l->long_waits[in->op] = in->silence.ns > in->silence.timeout_ns / (in->patient ? 4 : 2);
+        int64_t now = zc_now_ns(), usual_ns = in->silence.timeout_ns / (in->patient ? 2 : 1);
+        l->late_answer_ns = in->silence.ns > usual_ns / 4 ? now : 0;
+        l->very_late_answer_ns[in->op] = in->silence.ns > usual_ns / 2 ? now : 0;
         unsigned served = overload_served(&l->overload[in->op], req->overload_ticket);
         l->first_window = ZC_MAX(l->first_window, overload_first_window(served, in->silence.ns));
     }
@@ -218,7 +228,9 @@ static struct limit_req *limit_next(struct limit *l)
         return NULL;
     struct limit_req *req = zc_list_entry(it, struct limit_req, link);
     struct zc_req *in = &req->base.in;
-    in->patient = l->long_waits[in->op] || (in->after_timeout && l->overload[in->op].silent);
+    in->patient =
+        limit_is_recent(l->very_late_answer_ns[in->op]) ||
+        (in->after_timeout && l->overload[in->op].silent && limit_is_recent(l->late_answer_ns));
     bool bulk = in->op >= ZC_OP_WRITES && ZC_MAX(in->len, in->size) > ZC_MIB;
     zc_list_del(it);
     req->sent_ns = zc_now_ns();

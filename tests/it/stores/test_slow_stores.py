@@ -240,7 +240,24 @@ def test_an_outage_leaves_no_small_window_behind(busy, background):
     assert duration(m.read, "b.jpg") < 2
     took = duration(lambda _: job.result(), None)
     print(took)
-    assert took < 2 * STALL_S["s3"] + 3  # a retry to a silent store is twice as patient
+    assert took < STALL_S["s3"] + 3
+
+
+@pytest.mark.parametrize(("call", "latency", "outage", "limit"),
+                         [("read", 0, 20, 34), ("list", 0, 25, 45), ("list", 6, 25, 52)])
+def test_a_call_outlasts_a_short_outage(busy, call, latency, outage, limit):
+    """Requests that arrive during the outage are never answered. The last answer before it takes `latency`."""
+    capacity = busy.capacity(Parallel)
+    m = busy.s3(small_files("d", 2), capacity)("--prefetch", "off")
+    os.listdir(m.join("d"))
+    capacity.cost = lambda _: latency
+    m.read("d/0000.jpg")
+    if call == "list":
+        busy.zc.ok("refresh", m.path)
+    end = IDLE_CLOCK.now() + outage
+    capacity.cost = lambda _: FOREVER * (IDLE_CLOCK.now() < end)
+    took = duration(m.read, "d/0001.jpg") if call == "read" else duration(os.listdir, m.path)
+    assert outage < took < limit
 
 
 @pytest.mark.parametrize(("store", "cost"), [("s3", 0.5), ("hdfs", 0.15)])
