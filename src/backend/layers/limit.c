@@ -195,17 +195,18 @@ static struct zc_list *limit_first_admitted(struct limit *l, int prio)
 }
 
 /* Locked. */
-static void limit_judge_load(struct limit *l, const struct limit_req *req, bool answered)
+static void limit_judge_load(struct limit *l, struct limit_req *req, bool answered)
 {
     const struct zc_req *in = &req->base.in;
-    overload_ended(&l->overload[in->op], req->overload_ticket, &in->silence, !answered);
+    int64_t now = zc_now_ns();
+    overload_ended(&l->overload[in->op], &req->overload_ticket, &in->silence, !answered, now);
     if (l->overload[in->op].silent && in->silence.timed_out && !l->silent_ns[in->op])
         l->silent_ns[in->op] = ZC_MAX(atomic_load(&l->moved_ns), req->since_ns);
     if (answered && in->silence.timeout_ns) {
-        int64_t now = zc_now_ns(), usual_ns = in->silence.timeout_ns / (in->patient ? 2 : 1);
+        int64_t usual_ns = in->silence.timeout_ns / (in->patient ? 2 : 1);
         l->late_answer_ns = in->silence.ns > usual_ns / 4 ? now : 0;
         l->very_late_answer_ns[in->op] = in->silence.ns > usual_ns / 2 ? now : 0;
-        unsigned served = overload_served(&l->overload[in->op], req->overload_ticket);
+        unsigned served = overload_served(&l->overload[in->op], &req->overload_ticket);
         l->first_window = ZC_MAX(l->first_window, overload_first_window(served, in->silence.ns));
     }
     if (in->op == ZC_OP_LIST)
@@ -235,7 +236,7 @@ static struct limit_req *limit_next(struct limit *l)
     zc_list_del(it);
     req->sent_ns = zc_now_ns();
     req->ticket = congestion_started(&l->congestion, req->sent_ns);
-    req->overload_ticket = overload_started(&l->overload[in->op], bulk);
+    overload_started(&l->overload[in->op], &req->overload_ticket, bulk, req->sent_ns);
     l->running++;
     l->background += req->background;
     limit_charge(l, req);
@@ -510,6 +511,8 @@ int zc_limit_new(struct zc_backend *inner, struct zc_net *net, unsigned requests
     for (int i = 0; i < ZC_PRIO_N; i++)
         zc_list_init(&l->queue[i]);
     zc_list_init(&l->dropped);
+    for (int op = 0; op < ZC_OP_N; op++)
+        overload_init(&l->overload[op]);
     *out = &l->layer.be;
     return 0;
 }

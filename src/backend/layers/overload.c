@@ -17,9 +17,9 @@ static unsigned window_for(unsigned position, int64_t wait_ns, int64_t target_ns
 }
 
 /* Returns a quarter of the timeout, so that four nodes can start together. */
-static int64_t least_target_ns(struct overload_ticket t, const struct zc_silence *s)
+static int64_t least_target_ns(const struct overload_ticket *t, const struct zc_silence *s)
 {
-    return (t.bulk ? s->timeout_ns : ZC_MIN(s->timeout_ns, READ_TIMEOUT_NS)) / 4;
+    return (t->bulk ? s->timeout_ns : ZC_MIN(s->timeout_ns, READ_TIMEOUT_NS)) / 4;
 }
 
 /* Returns the wait from which the store is taken to queue requests. */
@@ -28,23 +28,23 @@ static int64_t grown_ns(const struct overload *o, const struct zc_silence *s)
     return ZC_MIN(2 * o->base_ns, s->timeout_ns / 4 * 3);
 }
 
-static unsigned proven_window(const struct overload *o, struct overload_ticket t,
+static unsigned proven_window(const struct overload *o, const struct overload_ticket *t,
                               const struct zc_silence *s)
 {
     int64_t target_ns = ZC_MAX(least_target_ns(t, s), grown_ns(o, s));
-    unsigned window = window_for(t.position, s->ns, target_ns);
+    unsigned window = window_for(t->position, s->ns, target_ns);
     /* Without rounding up, a small window could never grow on a very slow store. */
-    return s->ns < target_ns && t.number > o->cautious ? ZC_MAX(window, t.position + 1) : window;
+    return s->ns < target_ns && t->number > o->cautious ? ZC_MAX(window, t->position + 1) : window;
 }
 
 /* Undoes cuts that have not shortened the waits: the store is slow for another reason than this
  * node's requests. Returns true if it did. */
-static bool undo_useless_cuts(struct overload *o, struct overload_ticket t, int64_t wait_ns)
+static bool undo_useless_cuts(struct overload *o, const struct overload_ticket *t, int64_t wait_ns)
 {
     unsigned before = o->before.position;
     if (wait_ns < o->before.wait_ns / 8 * 7)
         o->before.position = 0;
-    if (4 * t.position > 3 * o->before.position)
+    if (4 * t->position > 3 * o->before.position)
         return false;
     o->before.position = 0;
     o->base_ns = wait_ns;
@@ -52,41 +52,63 @@ static bool undo_useless_cuts(struct overload *o, struct overload_ticket t, int6
     return true;
 }
 
+/* Returns true if other answers have divided a request's time into at least three short steps. */
+static bool was_queued(const struct overload *o, const struct overload_ticket *t)
+{
+    return t->gap_ns < (o->answer_ns - t->sent_ns) / 5 * 2;
+}
+
 /* Judges the window by the first answer of a round, or by an earlier one that misses the target. */
-static void end_round(struct overload *o, struct overload_ticket t, const struct zc_silence *s)
+static void end_round(struct overload *o, const struct overload_ticket *t,
+                      const struct zc_silence *s)
 {
     o->round = o->started;
     bool queues = !undo_useless_cuts(o, t, s->ns) && s->ns > least_target_ns(t, s) / 4 &&
-                  s->ns > grown_ns(o, s);
+                  s->ns > grown_ns(o, s) && was_queued(o, t);
     if (queues)
         o->window = proven_window(o, t, s);
-    if (queues && o->window < t.position && t.position >= o->before.position) {
-        o->before.position = t.position;
+    if (queues && o->window < t->position && t->position >= o->before.position) {
+        o->before.position = t->position;
         o->before.wait_ns = s->ns;
     }
-    if (t.position == 1 && t.number == o->started) /* no other request was in flight */
+    if (!was_queued(o, t))
         o->base_ns = s->ns;
 }
 
-struct overload_ticket overload_started(struct overload *o, bool bulk)
+static void note_gap(const struct overload *o, struct overload_ticket *t, int64_t now_ns)
 {
-    o->started++;
-    o->running++;
-    return (struct overload_ticket){o->started, o->answers, o->running, bulk};
+    t->gap_ns = ZC_MAX(t->gap_ns, now_ns - ZC_MAX(t->sent_ns, o->answer_ns));
 }
 
-unsigned overload_served(const struct overload *o, struct overload_ticket t)
+void overload_init(struct overload *o)
 {
-    return (unsigned)ZC_MIN(o->answers - t.answers, (uint64_t)t.position);
+    *o = (struct overload){0};
+    zc_list_init(&o->tickets);
 }
 
-void overload_ended(struct overload *o, struct overload_ticket t, const struct zc_silence *silence,
-                    bool failed)
+void overload_started(struct overload *o, struct overload_ticket *t, bool bulk, int64_t now_ns)
 {
+    *t = (struct overload_ticket){.sent_ns = now_ns,
+                                  .number = ++o->started,
+                                  .answers = o->answers,
+                                  .position = ++o->running,
+                                  .bulk = bulk};
+    zc_list_push_back(&o->tickets, &t->link);
+}
+
+unsigned overload_served(const struct overload *o, const struct overload_ticket *t)
+{
+    return (unsigned)ZC_MIN(o->answers - t->answers, (uint64_t)t->position);
+}
+
+void overload_ended(struct overload *o, struct overload_ticket *t, const struct zc_silence *silence,
+                    bool failed, int64_t now_ns)
+{
+    zc_list_del(&t->link);
     o->running--;
     /* The answer to a later request would show that only this connection was stuck. */
-    if (failed && silence->timed_out && t.number > o->answered) {
-        bool was_too_large = o->window == WINDOW_AFTER_TIMEOUT && t.number > o->round;
+    if (failed && silence->timed_out && t->number > o->answered) {
+        bool was_too_large = o->window == WINDOW_AFTER_TIMEOUT && t->number > o->round;
         o->window = was_too_large || o->window == 1 ? 1 : WINDOW_AFTER_TIMEOUT;
         o->cautious = o->started + CAUTIOUS_REQUESTS;
         o->silent = true;
@@ -95,17 +117,21 @@ void overload_ended(struct overload *o, struct overload_ticket t, const struct z
     }
     if (failed || !silence->timeout_ns)
         return;
+    note_gap(o, t, now_ns);
+    zc_list_each (struct overload_ticket, other, &o->tickets, link)
+        note_gap(o, other, now_ns);
+    o->answer_ns = now_ns;
     o->silent = false;
     if (!o->answered || silence->ns < o->base_ns)
         o->base_ns = silence->ns;
-    bool overtaken = t.number < o->answered;
-    o->answered = ZC_MAX(o->answered, t.number);
+    bool overtaken = t->number < o->answered;
+    o->answered = ZC_MAX(o->answered, t->number);
     o->answers++;
     /* Requests that start together reach the store in any order. */
-    struct overload_ticket in_queue = t;
+    struct overload_ticket in_queue = *t;
     in_queue.position = overload_served(o, t);
-    o->window = ZC_MAX(o->window, proven_window(o, in_queue, silence));
-    if (t.number > o->round || (!overtaken && proven_window(o, t, silence) < t.position))
+    o->window = ZC_MAX(o->window, proven_window(o, &in_queue, silence));
+    if (t->number > o->round || (!overtaken && proven_window(o, t, silence) < t->position))
         end_round(o, t, silence);
 }
 

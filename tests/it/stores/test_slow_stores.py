@@ -65,6 +65,13 @@ def read_fails(m, path):
         m.read(path)
 
 
+def save(path, data):
+    with open(path, "wb") as f:
+        f.write(data)
+        f.flush()
+        os.fsync(f.fileno())
+
+
 def warm(m):
     m.warm(timeout=600)
 
@@ -194,6 +201,38 @@ def test_slow_keys_do_not_hold_back_the_others(busy):
     assert took < 36  # the hundred slow keys need three rounds
 
 
+@pytest.mark.parametrize("slow", [1, 3])
+@pytest.mark.parametrize("call", ["save", "list"])
+def test_slow_answers_without_a_queue_delay_no_other_application(busy, background, call, slow):
+    """After `slow` simultaneous slow calls, as many are stuck while another application makes its own."""
+    capacity = busy.capacity(Parallel)
+    m = busy.s3({f"{kind}{i}/file": b"" for kind in ("quick", "slow", "stuck") for i in range(3)}, capacity)("--writable")
+    os.listdir(m)
+
+    def run(directory):
+        if call == "list":
+            os.listdir(m.join(directory))
+        else:
+            save(m.join(directory, "new"), b"x")
+
+    def cost(request):
+        if (request.command == "PUT") != (call == "save"):
+            return 0
+        return 9 if "slow" in request.path else FOREVER * ("stuck" in request.path)
+
+    run("quick0")
+    capacity.cost = cost
+    assert duration(run, *(f"slow{i}" for i in range(slow))) > 8
+    stuck = background(duration, run, *(f"stuck{i}" for i in range(slow)))
+    try:
+        wait_for(lambda: capacity.waiting)
+        IDLE_CLOCK.wait(1)
+        assert duration(run, "quick1") < 2
+    finally:
+        capacity.close()
+    stuck.result()
+
+
 @pytest.mark.parametrize("job", ["uploads", "copies"])
 def test_slow_writes_stay_parallel_beside_quick_reads(busy, background, job):
     capacity, data, seconds = busy.capacity(Parallel), bytes(2 << 20), 20
@@ -201,14 +240,8 @@ def test_slow_writes_stay_parallel_beside_quick_reads(busy, background, job):
     m = busy.s3(files, capacity)("--writable", *CONNECTIONS)
     capacity.cost = lambda request: seconds if request.command == "PUT" and ".bin" in request.path else 0.03
 
-    def save(i):
-        with open(m.join(f"{i}.bin"), "wb") as f:
-            f.write(data)
-            f.flush()
-            os.fsync(f.fileno())
-
     if job == "uploads":
-        writes = background(duration, save, *range(24))
+        writes = background(duration, lambda i: save(m.join(f"{i}.bin"), data), *range(24))
     else:
         writes = background(duration, lambda name: os.rename(m.join("old"), m.join(name)), "new")
     wait_for(lambda: capacity.waiting >= 16)
@@ -248,15 +281,14 @@ def test_an_outage_leaves_no_small_window_behind(busy, background):
 def test_a_call_outlasts_a_short_outage(busy, call, latency, outage, limit):
     """Requests that arrive during the outage are never answered. The last answer before it takes `latency`."""
     capacity = busy.capacity(Parallel)
-    m = busy.s3(small_files("d", 2), capacity)("--prefetch", "off")
+    m = busy.s3(small_files("d", 2) | small_files("e", 2), capacity)("--prefetch", "off")
+    os.listdir(m)
     os.listdir(m.join("d"))
     capacity.cost = lambda _: latency
     m.read("d/0000.jpg")
-    if call == "list":
-        busy.zc.ok("refresh", m.path)
     end = IDLE_CLOCK.now() + outage
     capacity.cost = lambda _: FOREVER * (IDLE_CLOCK.now() < end)
-    took = duration(m.read, "d/0001.jpg") if call == "read" else duration(os.listdir, m.path)
+    took = duration(m.read, "d/0001.jpg") if call == "read" else duration(os.listdir, m.join("e"))
     assert outage < took < limit
 
 

@@ -3,6 +3,8 @@
 #include "backend/layers/overload.h"
 #include "unit.h"
 
+#include <stdlib.h>
+
 #define CONNECTIONS 48U
 #define FIRST_WINDOW 8U
 #define TIMEOUT_NS (15 * ZC_NS_PER_S)
@@ -11,41 +13,69 @@
 struct store {
     struct overload overload;
     unsigned workers;
-    int64_t cost_ns, now, longest_ns;
+    int64_t cost_ns, spread_ns; /* a request takes cost_ns, and a random part of spread_ns */
+    int64_t now, longest_ns;
+    unsigned seed, sent;
     int64_t free_ns[CONNECTIONS]; /* when each worker is idle again */
-    struct {
+    struct request {
         struct overload_ticket ticket;
-        int64_t sent_ns, done_ns;
-    } queue[CONNECTIONS];
-    unsigned sent, answered;
+        int64_t done_ns; /* 0: the connection is idle */
+    } requests[CONNECTIONS];
 };
 
-static void fill_window(struct store *s)
+static void fill_window(struct store *s, unsigned last)
 {
     unsigned window = s->overload.window ? s->overload.window : FIRST_WINDOW;
-    for (; s->overload.running < ZC_MIN(window, CONNECTIONS); s->sent++) {
-        int64_t *free_ns = &s->free_ns[s->sent % s->workers];
-        *free_ns = ZC_MAX(*free_ns, s->now) + s->cost_ns;
-        s->queue[s->sent % CONNECTIONS].ticket = overload_started(&s->overload, false);
-        s->queue[s->sent % CONNECTIONS].sent_ns = s->now;
-        s->queue[s->sent % CONNECTIONS].done_ns = *free_ns;
+    for (struct request *r = s->requests; r < s->requests + CONNECTIONS; r++) {
+        if (r->done_ns || s->overload.running >= window || s->sent == last)
+            continue;
+        int64_t *free_ns = s->free_ns;
+        for (unsigned i = 1; i < s->workers; i++)
+            free_ns = s->free_ns[i] < *free_ns ? &s->free_ns[i] : free_ns;
+        int64_t cost_ns = s->cost_ns + s->spread_ns / 1000 * (rand_r(&s->seed) % 1000);
+        r->done_ns = *free_ns = ZC_MAX(*free_ns, s->now) + cost_ns;
+        overload_started(&s->overload, &r->ticket, false, s->now);
+        s->sent++;
     }
 }
 
-/* Runs until so many more requests are answered. Returns the time that this took. */
+static struct request *next_answer(struct store *s)
+{
+    struct request *next = NULL;
+    for (struct request *r = s->requests; r < s->requests + CONNECTIONS; r++) {
+        if (r->done_ns && (!next || r->done_ns < next->done_ns ||
+                           (r->done_ns == next->done_ns && r->ticket.number < next->ticket.number)))
+            next = r;
+    }
+    return next;
+}
+
+/* Runs a job of so many requests. Returns the time that it took. */
 static int64_t run(struct store *s, unsigned requests)
 {
     int64_t began_ns = s->now;
+    unsigned last = s->sent + requests;
     s->longest_ns = 0;
     for (unsigned i = 0; i < requests; i++) {
-        fill_window(s);
-        unsigned first = s->answered++ % CONNECTIONS;
-        s->now = s->queue[first].done_ns;
-        struct zc_silence silence = {s->now - s->queue[first].sent_ns, TIMEOUT_NS};
+        fill_window(s, last);
+        struct request *r = next_answer(s);
+        s->now = r->done_ns;
+        r->done_ns = 0;
+        struct zc_silence silence = {s->now - r->ticket.sent_ns, TIMEOUT_NS};
         s->longest_ns = ZC_MAX(s->longest_ns, silence.ns);
-        overload_ended(&s->overload, s->queue[first].ticket, &silence, false);
+        overload_ended(&s->overload, &r->ticket, &silence, false, s->now);
     }
     return s->now - began_ns;
+}
+
+static void answer(struct overload *o, struct overload_ticket *t, int64_t wait_ns)
+{
+    overload_ended(o, t, &(struct zc_silence){wait_ns, TIMEOUT_NS}, false, t->sent_ns + wait_ns);
+}
+
+static void time_out(struct overload *o, struct overload_ticket *t)
+{
+    overload_ended(o, t, &(struct zc_silence){.timed_out = true}, true, t->sent_ns + TIMEOUT_NS);
 }
 
 static void every_store_is_used_fully_with_a_short_queue(void **state)
@@ -54,6 +84,7 @@ static void every_store_is_used_fully_with_a_short_queue(void **state)
     static const int64_t cost_ms[] = {1, 30, 125, 500, 2500, 5000, 9000};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(workers) * ZC_ARRAY_SIZE(cost_ms) * 2; i++) {
         struct store s = {.workers = workers[i / 2 % ZC_ARRAY_SIZE(workers)], .cost_ns = 1000};
+        overload_init(&s.overload);
         if (i % 2) /* the store was fast before */
             run(&s, 500);
         s.cost_ns = cost_ms[i / 2 / ZC_ARRAY_SIZE(workers)] * ZC_NS_PER_MS;
@@ -66,30 +97,50 @@ static void every_store_is_used_fully_with_a_short_queue(void **state)
     }
 }
 
+static void slow_answers_without_a_queue_keep_the_window(void **state)
+{
+    for (unsigned batch = 1; batch <= CONNECTIONS; batch++) {
+        struct store s = {.workers = CONNECTIONS, .cost_ns = ZC_NS_PER_MS};
+        overload_init(&s.overload);
+        run(&s, 1);
+        s.cost_ns = 5 * ZC_NS_PER_S;
+        s.spread_ns = ZC_NS_PER_S;
+        run(&s, batch);
+        assert_true(s.overload.window > 1024);
+    }
+}
+
 static void only_a_timeout_that_was_not_overtaken_cuts_the_window(void **state)
 {
-    const struct zc_silence quick = {ZC_NS_PER_MS, TIMEOUT_NS}, none = {.timed_out = true};
-    struct overload o = {0};
-    struct overload_ticket stuck = overload_started(&o, false);
-    overload_ended(&o, overload_started(&o, false), &quick, false);
-    overload_ended(&o, stuck, &none, true);
+    struct overload o;
+    struct overload_ticket stuck, t;
+    overload_init(&o);
+    overload_started(&o, &stuck, false, 0);
+    overload_started(&o, &t, false, 0);
+    answer(&o, &t, ZC_NS_PER_MS);
+    time_out(&o, &stuck);
     assert_true(o.window > 1024);
-    overload_ended(&o, overload_started(&o, false), &none, true);
+    overload_started(&o, &stuck, false, TIMEOUT_NS);
+    overload_started(&o, &t, false, TIMEOUT_NS);
+    time_out(&o, &stuck);
+    time_out(&o, &t);
     assert_int_equal(o.window, 2);
-    overload_ended(&o, overload_started(&o, false), &quick, false);
+    overload_started(&o, &t, false, 2 * TIMEOUT_NS);
+    answer(&o, &t, ZC_NS_PER_MS);
     assert_true(o.window > 1024);
 }
 
 static void the_order_of_arrival_does_not_change_the_first_window(void **state)
 {
-    const struct zc_silence one_request = {ZC_NS_PER_S / 2, TIMEOUT_NS};
+    const int64_t wait_ns = ZC_NS_PER_S / 2;
     for (unsigned first = 0; first < FIRST_WINDOW; first++) {
-        struct overload o = {0};
+        struct overload o;
         struct overload_ticket tickets[FIRST_WINDOW];
+        overload_init(&o);
         for (unsigned i = 0; i < FIRST_WINDOW; i++)
-            tickets[i] = overload_started(&o, false);
-        overload_ended(&o, tickets[first], &one_request, false);
-        assert_int_equal(o.window, TIMEOUT_NS / 4 / one_request.ns);
+            overload_started(&o, &tickets[i], false, i * ZC_NS_PER_MS);
+        answer(&o, &tickets[first], wait_ns);
+        assert_int_equal(o.window, TIMEOUT_NS / 4 / wait_ns);
     }
 }
 
@@ -97,6 +148,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_store_is_used_fully_with_a_short_queue),
+        cmocka_unit_test(slow_answers_without_a_queue_keep_the_window),
         cmocka_unit_test(only_a_timeout_that_was_not_overtaken_cuts_the_window),
         cmocka_unit_test(the_order_of_arrival_does_not_change_the_first_window),
     };
