@@ -28,6 +28,7 @@
 /* The overload window before any download has had a byte. Quick metadata says nothing about the
    disks or servers that have the data. */
 #define LIMIT_FIRST_GETS 8u
+#define LIMIT_PROBE_NS (2 * ZC_NS_PER_S)   /* the shortest silence before a probe */
 #define LIMIT_RECENT_NS (60 * ZC_NS_PER_S) /* how long a late answer describes the store */
 
 struct limit {
@@ -44,6 +45,8 @@ struct limit {
     struct congestion congestion;
     _Atomic unsigned window; /* a copy of congestion.window for readers without the lock */
     struct overload overload[ZC_OP_N];
+    int64_t first_attempt_ns[ZC_OP_N]; /* when the last request that was no retry was sent */
+    int64_t last_wait_ns;              /* of the source's last answer */
     /* When the source's last answer came, if it took a quarter of the usual stall timeout; else 0. */
     int64_t late_answer_ns;
     int64_t very_late_answer_ns[ZC_OP_N]; /* the same for an operation, and half of the timeout */
@@ -168,30 +171,53 @@ static bool limit_is_recent(int64_t answer_ns)
 static bool limit_is_exempt(const struct limit *l, const struct limit_req *req)
 {
     const struct zc_req *in = &req->base.in;
-    if (req->background || in->after_timeout)
+    if (req->background)
         return false;
-    /* A waiting reader goes first. Listings keep to the window, because one caller can start many. */
+    /* A waiting reader goes first, unless it may still be in the store's queue. Listings keep to the
+       window, because one caller can start many. */
     if (in->op < ZC_OP_WRITES && in->op != ZC_OP_LIST)
-        return true;
+        return !in->after_timeout || !limit_is_recent(l->late_answer_ns);
     /* After an outage, the requests that fill the window may be stuck although the store is back. */
-    return l->overload[in->op].silent;
+    return !in->after_timeout && l->overload[in->op].silent;
+}
+
+/* Returns when a request may probe whether only the requests that fill its window hang. The pause
+ * between probes doubles while the request waits, so that a busy store gets few. Locked. */
+static int64_t limit_probe_ns(const struct limit *l, const struct limit_req *req)
+{
+    enum zc_op op = req->base.in.op;
+    if (req->base.in.after_timeout)
+        return INT64_MAX;
+    int64_t answer_ns = l->overload[op].answer_ns;
+    int64_t last_ns = ZC_MAX(l->first_attempt_ns[op], answer_ns);
+    int64_t wait_ns = answer_ns ? l->overload[op].wait_ns : l->last_wait_ns;
+    int64_t pause_ns = ZC_MAX(LIMIT_PROBE_NS, 2 * wait_ns);
+    return last_ns + ZC_MAX(pause_ns, last_ns - ZC_MAX(req->since_ns, answer_ns));
 }
 
 /* Returns the first request of a queue that its overload window admits, or NULL. A listing that no
- * application waits for comes last. Locked. */
+ * application waits for comes last. A probe is the newest request, which is the least likely to be
+ * related to those that hang. Locked. */
 static struct zc_list *limit_first_admitted(struct limit *l, int prio)
 {
-    struct zc_list *unawaited = NULL;
+    struct zc_list *unawaited = NULL, *probe = NULL;
+    int64_t now = zc_now_ns(), next_probe_ns = INT64_MAX;
     zc_list_each (struct limit_req, req, &l->queue[prio], link) {
         const struct zc_req *in = &req->base.in;
         if (l->overload[in->op].running >= limit_overload_window(l, in->op) &&
-            !limit_is_exempt(l, req))
+            !limit_is_exempt(l, req)) {
+            int64_t at_ns = limit_probe_ns(l, req);
+            probe = at_ns <= now ? &req->link : probe;
+            next_probe_ns = ZC_MIN(next_probe_ns, at_ns);
             continue;
+        }
         if (!in->awaited || *in->awaited)
             return &req->link;
         unawaited = unawaited ? unawaited : &req->link;
     }
-    return unawaited;
+    if (!probe)
+        limit_set_timer(l, next_probe_ns);
+    return unawaited ? unawaited : probe;
 }
 
 /* Locked. */
@@ -204,6 +230,7 @@ static void limit_judge_load(struct limit *l, struct limit_req *req, bool answer
         l->silent_ns[in->op] = ZC_MAX(atomic_load(&l->moved_ns), req->since_ns);
     if (answered && in->silence.timeout_ns) {
         int64_t usual_ns = in->silence.timeout_ns / (in->patient ? 2 : 1);
+        l->last_wait_ns = in->silence.ns;
         l->late_answer_ns = in->silence.ns > usual_ns / 4 ? now : 0;
         l->very_late_answer_ns[in->op] = in->silence.ns > usual_ns / 2 ? now : 0;
         unsigned served = overload_served(&l->overload[in->op], &req->overload_ticket);
@@ -235,6 +262,8 @@ static struct limit_req *limit_next(struct limit *l)
     bool bulk = in->op >= ZC_OP_WRITES && ZC_MAX(in->len, in->size) > ZC_MIB;
     zc_list_del(it);
     req->sent_ns = zc_now_ns();
+    if (!in->after_timeout)
+        l->first_attempt_ns[in->op] = req->sent_ns;
     req->ticket = congestion_started(&l->congestion, req->sent_ns);
     overload_started(&l->overload[in->op], &req->overload_ticket, bulk, req->sent_ns);
     l->running++;

@@ -52,10 +52,15 @@ static bool undo_useless_cuts(struct overload *o, const struct overload_ticket *
     return true;
 }
 
+static bool was_alone(const struct overload *o, const struct overload_ticket *t)
+{
+    return t->position == 1 && t->number == o->started;
+}
+
 /* Returns true if other answers have divided a request's time into at least three short steps. */
 static bool was_queued(const struct overload *o, const struct overload_ticket *t)
 {
-    return t->gap_ns < (o->answer_ns - t->sent_ns) / 5 * 2;
+    return !t->passed && t->gap_ns < (o->answer_ns - t->sent_ns) / 5 * 2;
 }
 
 /* Judges the window by the first answer of a round, or by an earlier one that misses the target. */
@@ -78,6 +83,43 @@ static void end_round(struct overload *o, const struct overload_ticket *t,
 static void note_gap(const struct overload *o, struct overload_ticket *t, int64_t now_ns)
 {
     t->gap_ns = ZC_MAX(t->gap_ns, now_ns - ZC_MAX(t->sent_ns, o->answer_ns));
+}
+
+/* Stops counting the requests that were sent well before an answered one. Requests that start
+ * together reach the store in any order. */
+static void pass_earlier(struct overload *o, const struct overload_ticket *t)
+{
+    int64_t together_ns = t->sent_ns - (o->answer_ns - t->sent_ns) / 4;
+    zc_list_each_safe (struct overload_ticket, other, &o->tickets, link) {
+        if (other->sent_ns >= together_ns)
+            break;
+        zc_list_del(&other->link);
+        other->passed = true;
+        o->running--;
+    }
+}
+
+static void begin_silence(struct overload *o, const struct overload_ticket *t)
+{
+    if (!o->silent)
+        o->window_before_silence = o->window;
+    o->silent = true;
+    if (was_alone(o, t))
+        return;
+    bool was_too_large = o->window == WINDOW_AFTER_TIMEOUT && t->number > o->round;
+    o->window = was_too_large || o->window == 1 ? 1 : WINDOW_AFTER_TIMEOUT;
+    o->cautious = o->started + CAUTIOUS_REQUESTS;
+    o->round = o->started;
+    o->before.position = 0;
+}
+
+/* An answer that is as prompt as before the timeouts shows that no queue has caused them. */
+static void end_silence(struct overload *o, const struct overload_ticket *t,
+                        const struct zc_silence *s)
+{
+    o->silent = false;
+    if (s->ns < ZC_MIN(grown_ns(o, s) + FAST_NS, least_target_ns(t, s)))
+        o->window = ZC_MAX(o->window, o->window_before_silence);
 }
 
 void overload_init(struct overload *o)
@@ -105,23 +147,20 @@ void overload_ended(struct overload *o, struct overload_ticket *t, const struct 
                     bool failed, int64_t now_ns)
 {
     zc_list_del(&t->link);
-    o->running--;
+    o->running -= !t->passed;
     /* The answer to a later request would show that only this connection was stuck. */
-    if (failed && silence->timed_out && t->number > o->answered) {
-        bool was_too_large = o->window == WINDOW_AFTER_TIMEOUT && t->number > o->round;
-        o->window = was_too_large || o->window == 1 ? 1 : WINDOW_AFTER_TIMEOUT;
-        o->cautious = o->started + CAUTIOUS_REQUESTS;
-        o->silent = true;
-        o->round = o->started;
-        o->before.position = 0;
-    }
+    if (failed && silence->timed_out && t->number > o->answered)
+        begin_silence(o, t);
     if (failed || !silence->timeout_ns)
         return;
     note_gap(o, t, now_ns);
     zc_list_each (struct overload_ticket, other, &o->tickets, link)
         note_gap(o, other, now_ns);
     o->answer_ns = now_ns;
-    o->silent = false;
+    o->wait_ns = silence->ns;
+    pass_earlier(o, t);
+    if (o->silent)
+        end_silence(o, t, silence);
     if (!o->answered || silence->ns < o->base_ns)
         o->base_ns = silence->ns;
     bool overtaken = t->number < o->answered;

@@ -9,6 +9,8 @@
  * only if waits have grown and it shows a queue: the store has answered other requests one after
  * another throughout its wait. Neither a single slow request nor a slow, parallel batch does that.
  *
+ * A request that a much later one has passed is in no queue, and gives up its place in the window.
+ *
  * The caller serializes the calls.
  */
 #ifndef ZC_BACKEND_OVERLOAD_H
@@ -20,11 +22,13 @@
 #define OVERLOAD_UNLIMITED 65536U
 
 struct overload {
-    unsigned window; /* 0 until the first answer or timeout */
-    unsigned running;
-    struct zc_list tickets; /* of the running requests, the oldest first */
+    unsigned window;  /* 0 until the first answer or timeout */
+    unsigned running; /* requests in flight that were not passed */
+    unsigned window_before_silence;
+    struct zc_list tickets; /* of these requests, the oldest first */
     int64_t answer_ns;      /* when the last answer came */
-    bool silent;            /* the window was cut for a timeout, and no answer has come since */
+    int64_t wait_ns;        /* how long it took */
+    bool silent;            /* a request has timed out, and no answer has come since */
     uint64_t started;       /* number of the last request */
     uint64_t round;         /* the requests with higher numbers belong to the current round */
     uint64_t cautious;      /* up to this request, windows are rounded down, because of a timeout */
@@ -45,7 +49,8 @@ struct overload_ticket {
     uint64_t number;
     uint64_t answers;  /* overload.answers at the start */
     unsigned position; /* requests in flight at the start, including this one */
-    bool bulk;         /* the store has much data to write, which may explain a long wait */
+    bool passed;
+    bool bulk; /* the store has much data to write, which may explain a long wait */
 };
 
 void overload_init(struct overload *o);

@@ -201,6 +201,25 @@ def test_slow_keys_do_not_hold_back_the_others(busy):
     assert took < 36  # the hundred slow keys need three rounds
 
 
+@pytest.mark.parametrize(("hung", "after", "used"),
+                         [(3, 17, True), (12, 17, True), (12, 33, True), (20, 1, False), (20, 18, False)])
+def test_hung_keys_do_not_stop_the_warming_of_others(busy, background, hung, after, used):
+    """The second job starts `after` seconds later. A source that was `used` has a measured window."""
+    capacity = busy.capacity(Parallel)
+    m = busy.s3(small_files("hung", hung) | small_files("d", 100) | {"first": b"1"}, capacity)(*CONNECTIONS)
+    if used:
+        m.read("first")
+    capacity.cost = lambda request: is_download(request) * (FOREVER if "hung" in request.path else 0.1)
+    job = background(m.warm, "hung", timeout=600)
+    try:
+        wait_for(lambda: capacity.waiting >= 3)
+        IDLE_CLOCK.wait(after)
+        assert duration(m.warm, "d") < 5
+    finally:
+        capacity.close()
+    job.result()
+
+
 @pytest.mark.parametrize("slow", [1, 3])
 @pytest.mark.parametrize("call", ["save", "list"])
 def test_slow_answers_without_a_queue_delay_no_other_application(busy, background, call, slow):

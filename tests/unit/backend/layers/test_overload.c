@@ -130,6 +130,23 @@ static void only_a_timeout_that_was_not_overtaken_cuts_the_window(void **state)
     assert_true(o.window > 1024);
 }
 
+static void hung_requests_leave_the_window_as_it_was(void **state)
+{
+    struct store s = {.workers = CONNECTIONS, .cost_ns = 2 * ZC_NS_PER_S};
+    struct overload_ticket hung[4], probe;
+    overload_init(&s.overload);
+    run(&s, 500);
+    unsigned window = s.overload.window;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(hung); i++)
+        overload_started(&s.overload, &hung[i], false, s.now);
+    time_out(&s.overload, &hung[0]);
+    assert_int_equal(s.overload.window, 2);
+    overload_started(&s.overload, &probe, false, s.now + TIMEOUT_NS);
+    answer(&s.overload, &probe, s.cost_ns);
+    assert_int_equal(s.overload.window, window);
+    assert_int_equal(s.overload.running, 0);
+}
+
 static void the_order_of_arrival_does_not_change_the_first_window(void **state)
 {
     const int64_t wait_ns = ZC_NS_PER_S / 2;
@@ -150,6 +167,7 @@ int main(void)
         cmocka_unit_test(every_store_is_used_fully_with_a_short_queue),
         cmocka_unit_test(slow_answers_without_a_queue_keep_the_window),
         cmocka_unit_test(only_a_timeout_that_was_not_overtaken_cuts_the_window),
+        cmocka_unit_test(hung_requests_leave_the_window_as_it_was),
         cmocka_unit_test(the_order_of_arrival_does_not_change_the_first_window),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
