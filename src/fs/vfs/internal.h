@@ -214,6 +214,7 @@ struct vfs_dir {
     struct prefetch_feedback feedback;
 
     struct vfs_bookmark *bookmark; /* where the last listing has stopped early, or NULL */
+    bool only_continued;           /* VFS_LISTED rests on continued listings alone (bookmark.c) */
 
     /* The greatest age and earliest origin of the current listing's cached pages; 0: none. */
     int64_t list_age_ns, list_oldest_ns;
@@ -373,6 +374,9 @@ uint32_t vfs_now_s(struct zc_vfs *v);
  * checked_s of 0 means that it was invalidated. */
 int64_t vfs_valid_ns(struct zc_vfs *v, const struct vfs_dir *d, uint32_t checked_s);
 bool vfs_fresh(struct zc_vfs *v, const struct vfs_dir *d, uint32_t checked_s);
+/* Returns true if d has a complete listing of any age, which a continued one is not. Under
+ * d->lock. */
+bool vfs_dir_is_complete(const struct vfs_dir *d);
 /* Returns true if d has a complete listing whose TTL has not expired. Under d->lock. */
 bool vfs_dir_fresh(struct zc_vfs *v, struct vfs_dir *d);
 /* Returns true if the listing is valid, but due for a background refresh. Under d->lock. */

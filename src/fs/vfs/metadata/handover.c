@@ -145,7 +145,7 @@ static void sources_state(struct zc_vfs *v, struct zc_state *s, struct all_sourc
 
 static void dir_values(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
 {
-    bool listed = d->state == VFS_LISTED;
+    bool listed = vfs_dir_is_complete(d);
     /* A contradicted listing is saved as an invalidated one, which every release understands. */
     bool outdated =
         !s->loads && d->contradiction.before_listed < vfs_contradiction_last_locked(v, d);
@@ -163,9 +163,10 @@ static void dir_values(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
     ZC_STATE(s, "tried_index", d->tried_index);
     ZC_STATE(s, "local_attrs_ns", d->local_attrs_ns);
     ZC_STATE(s, "own_mode_ns", d->own_mode_ns);
-    d->state = listed ? VFS_LISTED : VFS_UNLISTED;
-    if (s->loads)
+    if (s->loads) {
+        d->state = listed ? VFS_LISTED : VFS_UNLISTED;
         d->listed_s = listed_s;
+    }
     vfs_table_state(v, s, d);
 }
 

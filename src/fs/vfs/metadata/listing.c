@@ -113,7 +113,23 @@ static bool listing_leave(struct listing *l, const char *last)
     return leave;
 }
 
-void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
+/* Only prefetch can do with the names of a continued listing. */
+static bool wait_is_prefetch(const struct vfs_wait *w)
+{
+    return w->first && w->background;
+}
+
+static bool listing_needs_restart(struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    zc_list_each (const struct vfs_wait, w, &d->waiters, link) {
+        if (!wait_is_prefetch(w))
+            return true;
+    }
+    return false;
+}
+
+static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why, bool continued)
 {
     struct zc_list ready = ZC_LIST_INIT(ready), readers = ZC_LIST_INIT(readers);
     bool whole = false, old = false;
@@ -124,11 +140,12 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
         /* An error: the directory is gone, and all its names with it. */
         whole = vfs_dir_sweep(v, d);
         vfs_dir_shrink(d);
+        d->only_continued = continued && !vfs_dir_is_complete(d);
         d->state = VFS_LISTED;
         d->tried_index = true; /* which knows nothing newer */
         atomic_store(&d->src->unreachable_until_s, 0);
         atomic_store(&d->src->unreachable_count, 0);
-        d->listed_s = vfs_list_time_s(v, d);
+        d->listed_s = continued ? 0 : vfs_list_time_s(v, d);
         d->contradiction.before_listed = d->contradiction.before_listing;
         err = 0;
     } else {
@@ -136,7 +153,7 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
     }
     if (err < 0 && err != -EACCES && err != -ESHUTDOWN && err != -ECANCELED &&
         !d->src->cfg.global_locks &&
-        (d->state == VFS_LISTED || (vfs_keeps_listing(v, d) && vfs_restore(v, d, true)))) {
+        (vfs_dir_is_complete(d) || (vfs_keeps_listing(v, d) && vfs_restore(v, d, true)))) {
         if (vfs_mark_unreachable(v, d->src))
             zc_warn("%s/%s: the listing could not be renewed (%s); serving expired metadata",
                     d->src->cfg.be->url, d->path, why[0] ? why : strerror(-err));
@@ -145,7 +162,7 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
     }
     vfs_list_finish(d);
     vfs_order_end(d, err, whole && d->state == VFS_LISTED, old, &readers);
-    bool keep = renewed && d->state == VFS_LISTED;
+    bool keep = renewed && !continued && d->state == VFS_LISTED;
     zc_list_splice(&ready, &d->waiters);
     vfs_dir_check_invariants(v, d);
     pthread_mutex_unlock(&d->lock);
@@ -157,9 +174,19 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
         vfs_persist(v, d);
     }
     vfs_list_wake(&readers, 0);
-    vfs_list_wake(&ready, err);
+    zc_list_drain (struct vfs_wait, w, &ready, link) {
+        if (continued && (err < 0 || !wait_is_prefetch(w)))
+            vfs_list(v, d, w);
+        else
+            w->done(w, err);
+    }
     if (vfs_cached_entries(v) > v->keep)
         vfs_trim_wake(v);
+}
+
+void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
+{
+    list_end(v, d, err, why, false);
 }
 
 void vfs_list_record_size(struct zc_vfs_source *s, uint32_t names)
@@ -176,7 +203,7 @@ static void listing_end(struct listing *l, int err)
 {
     if (err == 0)
         vfs_list_record_size(l->d->src, l->come);
-    vfs_list_end(l->v, l->d, err, l->req.err.text);
+    list_end(l->v, l->d, err, l->req.err.text, l->continued);
     listing_free(l);
 }
 
@@ -261,7 +288,6 @@ static void listing_again(struct listing *l)
     free(zc_steal_ptr(&l->token));
     l->req.token = NULL;
     l->come = l->pages = 0;
-    l->continued = false;
     l->paging = (struct zc_paging){0};
     vfs_ranges_close(zc_steal_ptr(&l->ranges));
     listing_ask(&l->hold);
@@ -302,9 +328,13 @@ static void listing_page(struct zc_req *req, int err)
     struct zc_list ready = ZC_LIST_INIT(ready), alone = ZC_LIST_INIT(alone);
     const char *last = "", *next_token = req->result.next_token;
 
-    /* The store may refuse a token that has waited in a bookmark. */
-    bool refused = err < 0 && l->continued && l->pages == 0;
-    if (err != -ECANCELED && (refused || vfs_response_is_obsolete(v, d, req->path))) {
+    bool obsolete = err != -ECANCELED && vfs_response_is_obsolete(v, d, req->path);
+    /* An error does not show that the store is unreachable: it may refuse a bookmark's old token. */
+    if (l->continued && (err < 0 || obsolete)) {
+        listing_end(l, -ECANCELED);
+        return;
+    }
+    if (obsolete) {
         listing_again(l);
         return;
     }
@@ -319,10 +349,10 @@ static void listing_page(struct zc_req *req, int err)
     vfs_list_note_page(d, req->result.listed_ns);
     if (req->result.listed_ns)
         l->began_ns = ZC_MIN(l->began_ns, req->result.listed_ns - v->start_ns);
-    if (l->continued) /* the whole listing is only as fresh as its oldest page */
-        d->list_age_ns = zc_now_ns() - v->start_ns - l->began_ns;
     err = listing_merge(l, req->result.entries, req->result.n, &last);
     l->come += (uint32_t)req->result.n;
+    if (l->continued && next_token && listing_needs_restart(d))
+        err = -ECANCELED; /* its further pages would only delay the new listing */
     if (err == 0 && next_token)
         listing_waiters(l, last, &ready, &alone);
     bool in_order = d->partial_order && d->partial_order->sorted;
@@ -378,7 +408,7 @@ void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
     }
     vfs_dir_pin(d);
     pthread_mutex_lock(&d->lock);
-    l->again = d->state == VFS_LISTED;
+    l->again = vfs_dir_is_complete(d);
     if (!l->continued && atomic_load(&d->src->in_order) && (d->partial_order = vfs_order_new()))
         d->partial_order->growing = true;
     pthread_mutex_unlock(&d->lock);

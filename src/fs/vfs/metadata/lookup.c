@@ -256,7 +256,7 @@ static void lookup_listed(struct vfs_wait *w, int err)
         bool has_name = vfs_dir_find_shown(l->d, l->name) != UINT32_MAX;
         if (lookup_contradicts_baseline(l, has_name))
             vfs_contradiction_note(l->v, l->d);
-        if (l->d->state == VFS_LISTED || has_name)
+        if (vfs_dir_is_complete(l->d) || has_name)
             err = lookup_answer(l->v, l->d, l->name, &node);
         else
             err = VFS_QUERY_SINGLE; /* the listing was incomplete and lacks the name */

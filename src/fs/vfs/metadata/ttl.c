@@ -34,10 +34,15 @@ bool vfs_fresh(struct zc_vfs *v, const struct vfs_dir *d, uint32_t checked_s)
     return vfs_valid_ns(v, d, checked_s) > 0;
 }
 
+bool vfs_dir_is_complete(const struct vfs_dir *d)
+{
+    return d->state == VFS_LISTED && !d->only_continued;
+}
+
 bool vfs_dir_fresh(struct zc_vfs *v, struct vfs_dir *d)
 {
     zc_assert_locked(&d->lock);
-    return d->state == VFS_LISTED && vfs_fresh(v, d, d->listed_s);
+    return vfs_dir_is_complete(d) && vfs_fresh(v, d, d->listed_s);
 }
 
 bool vfs_dir_expires_soon(struct zc_vfs *v, struct vfs_dir *d)

@@ -45,7 +45,7 @@ static void start(struct nt_names *t, struct zc_vfs_source_config cfg, bool in_o
     assert_false(is_listed(t) || t->w.v->root->listing);
 }
 
-/* Asserts that the mount shows exactly the store's names and sizes, without a further listing. */
+/* Asserts that the mount shows exactly the store's names and sizes, after at most one more pass. */
 static void assert_shows_the_store(struct nt_names *t)
 {
     char name[ZC_NAME_BYTES];
@@ -60,7 +60,7 @@ static void assert_shows_the_store(struct nt_names *t)
         assert_int_equal(nt_look(t, t->shop.entries[i].name, &node), 0);
         assert_int_equal(node.size, t->shop.entries[i].attr.size);
     }
-    assert_int_equal(t->shop.pages, pages);
+    assert_in_range(t->shop.pages, pages, pages + PAGES);
 }
 
 static void lookups_request_each_page_once(void **state)
@@ -73,6 +73,12 @@ static void lookups_request_each_page_once(void **state)
         start(&t, cfg, cell & 2);
         look_up_until(&t, UINT_MAX);
         assert_int_equal(t.shop.lists, 1);
+        assert_int_equal(t.shop.pages, PAGES);
+        unsigned stats = t.shop.stats;
+        for (unsigned i = 0; i < NT_MANY; i++)
+            assert_int_equal(look_up(&t, i, &(struct zc_node){0}), 0);
+        /* Only the names that a directory could have hidden at a stop are queried. */
+        assert_in_range(t.shop.stats, stats, stats + PAGES);
         assert_int_equal(t.shop.pages, PAGES);
         assert_shows_the_store(&t);
         nt_free(&t);
@@ -87,16 +93,18 @@ static void replace_names(struct nt_names *t)
     nt_put(&t->shop, "f2", "other");
 }
 
+/* A frozen source keeps the names and versions that it has seen. */
 static void assert_shows_replaced_names(struct nt_names *t)
 {
     struct zc_node node;
+    bool frozen = t->source->cfg.frozen;
     assert_int_equal(nt_look(t, "new", &node), 0);
-    assert_int_equal(nt_look(t, "f1", &node), -ENOENT);
+    assert_int_equal(nt_look(t, "f1", &node), frozen ? 0 : -ENOENT);
     assert_int_equal(nt_look(t, "f2", &node), 0);
-    assert_int_equal(node.size, 10);
+    assert_int_equal(node.size, frozen ? 1 : 10);
 }
 
-static void a_continued_listing_expires_with_its_first_page(void **state)
+static void early_entries_expire_with_their_page(void **state)
 {
     static const struct {
         unsigned cached_s,
@@ -158,12 +166,18 @@ static void the_mount_removes_a_file(struct nt_names *t)
     assert_int_equal(vt_answer_get(&removed), 0);
 }
 
-static void the_store_refuses_the_token(struct nt_names *t)
+/* Looks up files until the listing continues, and delays its next page. */
+static void continue_and_hold(struct nt_names *t)
 {
     struct zc_node node;
     t->shop.hold = true;
-    for (unsigned i = NT_MANY / 2; !t->shop.held; i++)
+    for (unsigned i = NT_MANY - 1; !t->shop.held; i--)
         assert_int_equal(look_up(t, i, &node), 0);
+}
+
+static void the_store_refuses_the_token(struct nt_names *t)
+{
+    continue_and_hold(t);
     struct zc_req *req = zc_steal_ptr(&t->shop.held);
     t->shop.hold = false;
     req->done(req, -EINVAL);
@@ -190,11 +204,8 @@ static void doubtful_pages_are_listed_again(void **state)
 static void a_change_during_the_first_pages_leaves_no_bookmark(void **state)
 {
     struct nt_names t;
-    struct zc_node node;
     start(&t, nt_believed, true);
-    t.shop.hold = true;
-    for (unsigned i = NT_MANY / 2; !t.shop.held; i++)
-        assert_int_equal(look_up(&t, i, &node), 0);
+    continue_and_hold(&t);
     replace_names(&t);
     a_node_changes_a_name(&t);
     nt_release(&t.shop);
@@ -249,15 +260,181 @@ static void a_file_before_the_bookmark_stays_unless_a_directory_hides_it(void **
     }
 }
 
+enum { CELL_INDEFINITE = 1, CELL_FROZEN = 2, CELL_IN_ORDER = 4, CELLS = 8 };
+
+/* Like start, but another client then changes the first pages. */
+static void start_and_change(struct nt_names *t, unsigned cell)
+{
+    struct zc_vfs_source_config cfg = nt_believed;
+    cfg.frozen = cell & CELL_FROZEN;
+    if (cell & (CELL_INDEFINITE | CELL_FROZEN))
+        cfg.ttl_ns = ZC_TTL_INDEFINITE;
+    start(t, cfg, cell & CELL_IN_ORDER);
+    replace_names(t);
+}
+
+static void a_lookup_finds_the_new_name(struct nt_names *t)
+{
+    struct zc_node node;
+    assert_int_equal(nt_look(t, "new", &node), 0);
+}
+
+static void a_readdir_lists_again(struct nt_names *t)
+{
+    nt_listed(t);
+    unsigned stats = t->shop.stats;
+    assert_shows_replaced_names(t);
+    assert_int_equal(t->shop.stats, stats);
+    assert_int_equal(t->shop.pages, 2 * PAGES);
+}
+
+static void an_unreachable_store_proves_no_absence(struct nt_names *t)
+{
+    struct zc_node node;
+    struct vt_answer opened = VT_ANSWER;
+    t->shop.down = -EIO;
+    vfs_mark_unreachable(t->w.v, t->source);
+    assert_int_equal(nt_look(t, "new", &node), -EIO);
+    zc_vfs_opendir(t->w.v, ZC_NODE_ROOT, vt_on_opendir, &opened);
+    assert_int_equal(vt_answer_get(&opened), -EIO);
+}
+
+static int ignore_page(void *user, uint32_t page, const void *p, size_t n)
+{
+    return 0;
+}
+
+static void nothing_is_saved(struct nt_names *t)
+{
+    assert_int_equal(vfs_pages_make(t->w.v, t->w.v->root, ignore_page, NULL), -EAGAIN);
+}
+
+static void a_continued_listing_is_not_complete(void **state)
+{
+    static void (*const checks[])(struct nt_names *) = {
+        a_lookup_finds_the_new_name, a_readdir_lists_again, an_unreachable_store_proves_no_absence,
+        nothing_is_saved};
+    for (unsigned i = 0; i < CELLS * ZC_ARRAY_SIZE(checks); i++) {
+        struct nt_names t;
+        start_and_change(&t, i % CELLS);
+        look_up_until(&t, UINT_MAX);
+        assert_int_equal(t.shop.lists, 1);
+        checks[i / CELLS](&t);
+        nt_free(&t);
+    }
+}
+
+/* Continues the listing, and delays its next page or its last one. */
+static void hold_page(struct nt_names *t, bool last)
+{
+    continue_and_hold(t);
+    while (last && t->shop.pages < PAGES - 1) {
+        t->shop.hold_next = true;
+        nt_release(&t->shop);
+        if (!t->shop.held)
+            continue_and_hold(t);
+    }
+}
+
+static void a_readdir_does_not_join_a_continued_listing(void **state)
+{
+    for (unsigned i = 0; i < 2 * CELLS; i++) {
+        struct nt_names t;
+        struct zc_node node;
+        struct vt_answer opened = VT_ANSWER;
+        char name[ZC_NAME_BYTES];
+        bool found = false;
+        start_and_change(&t, i % CELLS);
+        hold_page(&t, i >= CELLS);
+        unsigned pages = t.shop.pages;
+        zc_vfs_opendir(t.w.v, ZC_NODE_ROOT, vt_on_opendir, &opened);
+        nt_release(&t.shop);
+        assert_int_equal(vt_answer_get(&opened), 0);
+        for (unsigned at = 0; zc_vfs_readdir(opened.dh, at, false, name, &node) == 1; at++)
+            found = found || strcmp(name, "new") == 0;
+        zc_vfs_closedir(opened.dh);
+        assert_true(found);
+        assert_int_equal(t.shop.pages, pages + 1 + PAGES);
+        nt_free(&t);
+    }
+}
+
+struct walker {
+    struct vfs_wait wait;
+    struct vt_answer listed;
+};
+
+static void on_listed(struct vfs_wait *w, int err)
+{
+    on_done(&zc_container_of(w, struct walker, wait)->listed, err);
+}
+
+static void a_walk_does_not_join_a_continued_listing(void **state)
+{
+    for (int last = 0; last < 2; last++) {
+        struct nt_names t;
+        struct walker w = {{.background = true, .done = on_listed}, VT_ANSWER};
+        start_and_change(&t, 0);
+        hold_page(&t, last);
+        vfs_list(t.w.v, t.w.v->root, &w.wait);
+        nt_release(&t.shop);
+        assert_int_equal(vt_answer_get(&w.listed), 0);
+        assert_int_not_equal(vfs_dir_find(t.w.v->root, "new"), UINT32_MAX);
+        assert_shows_replaced_names(&t);
+        nt_free(&t);
+    }
+}
+
+static void prefetch_joins_a_continued_listing(void **state)
+{
+    for (unsigned i = 0; i < 2 * CELLS; i++) {
+        struct nt_names t;
+        struct walker w = {{.first = true, .background = true, .done = on_listed}, VT_ANSWER};
+        start_and_change(&t, i % CELLS);
+        hold_page(&t, i >= CELLS);
+        vfs_list(t.w.v, t.w.v->root, &w.wait);
+        nt_release(&t.shop);
+        assert_int_equal(vt_answer_get(&w.listed), 0);
+        assert_int_equal(t.shop.lists, 1);
+        nt_free(&t);
+    }
+}
+
+static void missing_names_cost_one_more_pass(void **state)
+{
+    for (unsigned cell = 0; cell < CELLS; cell++) {
+        struct nt_names t;
+        struct zc_node node;
+        start_and_change(&t, cell);
+        look_up_until(&t, UINT_MAX);
+        unsigned paid = NT_MANY / VFS_ENTRIES_PER_SINGLE_LOOKUP, stats = t.shop.stats;
+        for (unsigned i = 0; i < 10 * paid; i++) {
+            assert_int_equal(look_up(&t, NT_MANY + i, &node), -ENOENT);
+            if (i < paid)
+                assert_int_equal(t.shop.pages, PAGES);
+        }
+        assert_int_equal(t.shop.pages, 2 * PAGES);
+        /* Each query of a missing name also asks for a symbolic link. */
+        assert_in_range(t.shop.stats - stats, paid, 2 * (paid + 2));
+        assert_shows_replaced_names(&t);
+        nt_free(&t);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lookups_request_each_page_once),
-        cmocka_unit_test(a_continued_listing_expires_with_its_first_page),
+        cmocka_unit_test(early_entries_expire_with_their_page),
         cmocka_unit_test(doubtful_pages_are_listed_again),
         cmocka_unit_test(a_change_during_the_first_pages_leaves_no_bookmark),
         cmocka_unit_test(a_name_that_a_lookup_has_found_outranks_the_earlier_pages),
         cmocka_unit_test(a_file_before_the_bookmark_stays_unless_a_directory_hides_it),
+        cmocka_unit_test(a_continued_listing_is_not_complete),
+        cmocka_unit_test(a_readdir_does_not_join_a_continued_listing),
+        cmocka_unit_test(a_walk_does_not_join_a_continued_listing),
+        cmocka_unit_test(prefetch_joins_a_continued_listing),
+        cmocka_unit_test(missing_names_cost_one_more_pass),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -77,6 +77,16 @@ int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const s
     return 0;
 }
 
+/* Returns true if the current listing must neither replace nor remove the entry. In a frozen source,
+ * the listing after a continued one only adds names, because applications have used the others. */
+static bool entry_outranks_listing(const struct zc_vfs *v, const struct vfs_dir *d,
+                                   const struct vfs_entry *e)
+{
+    if (d->only_continued && d->src->cfg.frozen && e->checked_s && !(e->flags & VFS_GONE))
+        return true;
+    return vfs_list_predates(v, d, e);
+}
+
 int vfs_dir_merge_response(struct zc_vfs *v, struct vfs_dir *d, uint32_t asked, const char *name,
                            const struct zc_attr *a, uint32_t *index)
 {
@@ -84,7 +94,7 @@ int vfs_dir_merge_response(struct zc_vfs *v, struct vfs_dir *d, uint32_t asked, 
         return 1;
     uint32_t i = vfs_dir_find(d, name);
     /* A directory hides a file of the same name, however recent the file is. */
-    bool newer = i != UINT32_MAX && vfs_list_predates(v, d, &d->entries[i]) &&
+    bool newer = i != UINT32_MAX && entry_outranks_listing(v, d, &d->entries[i]) &&
                  (a->kind == ZC_KIND_FILE || d->entries[i].flags & VFS_DIR);
     if (!newer && !vfs_changed_since(d, name, asked) &&
         (i == UINT32_MAX || !vfs_entry_is_staged(&d->entries[i]))) {
@@ -145,7 +155,7 @@ bool vfs_dir_sweep(struct zc_vfs *v, struct vfs_dir *d)
     for (uint32_t i = 0; i < d->n; i++) {
         struct vfs_entry *e = &d->entries[i];
         bool missing = !(e->flags & VFS_SEEN) && !vfs_entry_is_staged(e) &&
-                       !vfs_list_predates(v, d, e) &&
+                       !entry_outranks_listing(v, d, e) &&
                        !vfs_changed_since(d, vfs_entry_text(d, e), d->list_log_position);
         if (missing && vfs_entry_is_retained(v, d, i)) {
             e->checked_s = 0; /* the next lookup asks the store again */

@@ -256,7 +256,7 @@ bool vfs_dir_can_answer(struct zc_vfs *v, struct vfs_dir *d, const char *name)
         return vfs_entry_is_staged(&d->entries[i]) || (checked_s && vfs_dir_fresh(v, d)) ||
                vfs_fresh(v, d, checked_s);
     }
-    return d->state == VFS_LISTED && vfs_negative_ttl_ns(v, d, d->listed_s) > 0;
+    return vfs_dir_is_complete(d) && vfs_negative_ttl_ns(v, d, d->listed_s) > 0;
 }
 
 static void index_put(struct vfs_dir *d, uint32_t i)

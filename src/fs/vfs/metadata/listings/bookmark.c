@@ -3,7 +3,11 @@
  * Bookmarks, at which a listing that has stopped early continues for later lookups.
  *
  * No changes are logged between the two parts, so every known change of the directory drops the
- * bookmark. Unknown changes are covered by the TTL, which starts at the listing's oldest page.
+ * bookmark.
+ *
+ * Another client may have added names to the early pages during the stop, and an application may
+ * know of them. So a continued listing serves only prefetch and the names that it contains, each for
+ * the TTL of its page. It ends as an invalidated listing, and other waiters get a new one.
  */
 #include "fs/vfs/metadata/listings/bookmark.h"
 

@@ -165,6 +165,7 @@ void vfs_pages_end(struct vfs_pages *r, bool good, uint32_t listed_s)
         vfs_dir_sweep(v, d);
         vfs_dir_shrink(d);
         d->state = VFS_LISTED;
+        d->only_continued = false;
         d->listed_s = listed_s;
     }
     for (uint32_t i = 0; i < d->n; i++) {

@@ -42,7 +42,7 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
     }
     pthread_mutex_lock(&d->lock);
     bool away = d->src && atomic_load(&d->src->unreachable_until_s) > vfs_now_s(v);
-    bool restored = d->state == VFS_UNLISTED && !d->listing && vfs_keeps_listing(v, d) &&
+    bool restored = !vfs_dir_is_complete(d) && !d->listing && vfs_keeps_listing(v, d) &&
                     (away || (d->src->cfg.frozen && !d->tried_index)) && vfs_restore(v, d, away);
     d->tried_index = true;
     pthread_mutex_unlock(&d->lock);
