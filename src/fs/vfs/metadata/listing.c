@@ -37,12 +37,13 @@ struct listing {
     struct zc_vfs *v;
     struct vfs_dir *d; /* pinned */
     char *token;
-    bool again;       /* the directory has been listed before */
-    uint32_t come;    /* entries so far */
-    uint32_t most;    /* of them, when nobody wants all */
-    uint32_t pages;   /* since it began or was continued */
-    bool continued;   /* its first pages are from before a bookmark */
-    int64_t began_ns; /* see struct vfs_list_position */
+    bool again;            /* the directory has been listed before */
+    uint32_t come;         /* entries so far */
+    uint32_t most;         /* of them, when nobody wants all */
+    uint32_t pages;        /* since it began or was continued */
+    bool continued;        /* its first pages are from before a bookmark */
+    int64_t began_ns;      /* see struct vfs_list_position */
+    vfs_relist_fn *relist; /* set if `continued` */
     struct zc_paging paging;
     struct vfs_ranges *ranges; /* supplies the further pages of a large directory, or NULL */
 };
@@ -113,7 +114,7 @@ static bool listing_leave(struct listing *l, const char *last)
     return leave;
 }
 
-/* Only prefetch can do with the names of a continued listing. */
+/* Prefetch is the only waiter that a continued listing may serve. */
 static bool wait_is_prefetch(const struct vfs_wait *w)
 {
     return w->first && w->background;
@@ -129,10 +130,12 @@ static bool listing_needs_restart(struct vfs_dir *d)
     return false;
 }
 
-static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why, bool continued)
+/* relist: NULL unless the listing was continued. */
+static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why,
+                     vfs_relist_fn *relist)
 {
     struct zc_list ready = ZC_LIST_INIT(ready), readers = ZC_LIST_INIT(readers);
-    bool whole = false, old = false;
+    bool whole = false, old = false, continued = relist != NULL;
 
     pthread_mutex_lock(&d->lock);
     bool renewed = err == 0 || err == -ENOENT || err == -ENOTDIR;
@@ -176,7 +179,7 @@ static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *w
     vfs_list_wake(&readers, 0);
     zc_list_drain (struct vfs_wait, w, &ready, link) {
         if (continued && (err < 0 || !wait_is_prefetch(w)))
-            vfs_list(v, d, w);
+            relist(v, d, w);
         else
             w->done(w, err);
     }
@@ -186,7 +189,7 @@ static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *w
 
 void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
 {
-    list_end(v, d, err, why, false);
+    list_end(v, d, err, why, NULL);
 }
 
 void vfs_list_record_size(struct zc_vfs_source *s, uint32_t names)
@@ -203,7 +206,7 @@ static void listing_end(struct listing *l, int err)
 {
     if (err == 0)
         vfs_list_record_size(l->d->src, l->come);
-    list_end(l->v, l->d, err, l->req.err.text, l->continued);
+    list_end(l->v, l->d, err, l->req.err.text, l->relist);
     listing_free(l);
 }
 
@@ -329,7 +332,7 @@ static void listing_page(struct zc_req *req, int err)
     const char *last = "", *next_token = req->result.next_token;
 
     bool obsolete = err != -ECANCELED && vfs_response_is_obsolete(v, d, req->path);
-    /* An error does not show that the store is unreachable: it may refuse a bookmark's old token. */
+    /* The store may refuse a bookmark's old token, so an error does not make it unreachable. */
     if (l->continued && (err < 0 || obsolete)) {
         listing_end(l, -ECANCELED);
         return;
@@ -383,7 +386,7 @@ static void listing_page(struct zc_req *req, int err)
 }
 
 void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
-                       struct vfs_list_position at)
+                       struct vfs_list_position at, vfs_relist_fn *relist)
 {
     struct listing *l = malloc(sizeof(*l));
     if (l) /* before a cancel can come */
@@ -398,6 +401,7 @@ void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
                               .come = at.entries,
                               .most = most,
                               .continued = at.token != NULL,
+                              .relist = relist,
                               .began_ns = at.began_ns};
     int r = l ? vfs_op_begin(v, &l->op, d->src, &l->req) : -ENOMEM;
     if (r < 0) {
@@ -421,6 +425,6 @@ void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
 
 void vfs_list_single(struct zc_vfs *v, struct vfs_dir *d, uint32_t most)
 {
-    vfs_list_continue(v, d, most,
-                      (struct vfs_list_position){.began_ns = zc_now_ns() - v->start_ns});
+    vfs_list_continue(v, d, most, (struct vfs_list_position){.began_ns = zc_now_ns() - v->start_ns},
+                      NULL);
 }

@@ -41,9 +41,11 @@ void vfs_list_more(struct zc_vfs *v, struct vfs_dir *d);
 /* listing.c: these functions require that d->listing is set. */
 /* Lists this one directory. If only lookups need the listing, it stops after `most` entries. */
 void vfs_list_single(struct zc_vfs *v, struct vfs_dir *d, uint32_t most);
-/* Likewise, from a position that vfs_bookmark_take has returned. Takes over at.token. */
+typedef void vfs_relist_fn(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w);
+/* Likewise, from a position that vfs_bookmark_take has returned. Takes over at.token. Waiters that
+ * a continued listing cannot serve are passed to `relist` after its end. */
 void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
-                       struct vfs_list_position at);
+                       struct vfs_list_position at, vfs_relist_fn *relist);
 /* Ends the listing, either after all its names are merged, or with an error and its message ("" if
  * there is none). */
 void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why);

@@ -6,8 +6,8 @@
  * bookmark.
  *
  * Another client may have added names to the early pages during the stop, and an application may
- * know of them. So a continued listing serves only prefetch and the names that it contains, each for
- * the TTL of its page. It ends as an invalidated listing, and other waiters get a new one.
+ * know of them. So a continued listing serves only prefetch and the names that it contains, each
+ * for the TTL of its page. It ends as an invalidated listing, and other waiters get a new one.
  */
 #include "fs/vfs/metadata/listings/bookmark.h"
 

@@ -89,7 +89,7 @@ void vfs_list_more(struct zc_vfs *v, struct vfs_dir *d)
     }
     pthread_mutex_unlock(&d->lock);
     if (continues)
-        vfs_list_continue(v, d, most, at);
+        vfs_list_continue(v, d, most, at, vfs_list);
     else
         vfs_list(v, d, NULL);
 }
