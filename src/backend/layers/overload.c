@@ -86,10 +86,11 @@ static void note_gap(const struct overload *o, struct overload_ticket *t, int64_
 }
 
 /* Stops counting the requests that were sent well before an answered one. Requests that start
- * together reach the store in any order. */
-static void pass_earlier(struct overload *o, const struct overload_ticket *t)
+ * together reach the store in any order. Returns true if there were any. */
+static bool pass_earlier(struct overload *o, const struct overload_ticket *t)
 {
     int64_t together_ns = t->sent_ns - (o->answer_ns - t->sent_ns) / 4;
+    unsigned running = o->running;
     zc_list_each_safe (struct overload_ticket, other, &o->tickets, link) {
         if (other->sent_ns >= together_ns)
             break;
@@ -97,6 +98,7 @@ static void pass_earlier(struct overload *o, const struct overload_ticket *t)
         other->passed = true;
         o->running--;
     }
+    return o->running < running;
 }
 
 static void begin_silence(struct overload *o, const struct overload_ticket *t)
@@ -158,7 +160,7 @@ void overload_ended(struct overload *o, struct overload_ticket *t, const struct 
         note_gap(o, other, now_ns);
     o->answer_ns = now_ns;
     o->wait_ns = silence->ns;
-    pass_earlier(o, t);
+    bool passes = pass_earlier(o, t);
     if (o->silent)
         end_silence(o, t, silence);
     if (!o->answered || silence->ns < o->base_ns)
@@ -166,9 +168,9 @@ void overload_ended(struct overload *o, struct overload_ticket *t, const struct 
     bool overtaken = t->number < o->answered;
     o->answered = ZC_MAX(o->answered, t->number);
     o->answers++;
-    /* Requests that start together reach the store in any order. */
+    /* The position says little about a queue, because requests reach the store in any order. */
     struct overload_ticket in_queue = *t;
-    in_queue.position = overload_served(o, t);
+    in_queue.position = passes ? t->position : overload_served(o, t);
     o->window = ZC_MAX(o->window, proven_window(o, &in_queue, silence));
     if (t->number > o->round || (!overtaken && proven_window(o, t, silence) < t->position))
         end_round(o, t, silence);

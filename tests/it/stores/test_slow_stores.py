@@ -7,6 +7,7 @@ import errno
 import functools
 import itertools
 import os
+import random
 import signal
 import subprocess
 
@@ -190,6 +191,15 @@ def test_a_store_that_becomes_slow_but_stays_parallel_keeps_its_connections(busy
     took = duration(warm, m)
     print(took / latency, capacity.peak)
     assert took < (rounds + 3) * latency
+
+
+@pytest.mark.parametrize(("least", "most"), [(1, 8), (4, 8)])
+def test_a_parallel_store_with_uneven_latency_keeps_its_connections(busy, least, most):
+    capacity, rounds, rng = busy.capacity(Parallel), 8, random.Random(1)
+    m = busy.s3(small_files("d", rounds * BACKGROUND) | {"first": b"1"}, capacity)(*CONNECTIONS)
+    m.read("first")
+    capacity.cost = lambda request: rng.uniform(least, most) * is_download(request)
+    assert duration(warm, m) < (rounds + 2) * (least + most) / 2
 
 
 def test_slow_keys_do_not_hold_back_the_others(busy):

@@ -97,6 +97,27 @@ static void every_store_is_used_fully_with_a_short_queue(void **state)
     }
 }
 
+static void a_parallel_store_with_uneven_latency_gets_all_connections(void **state)
+{
+    static const int64_t range_ms[][2] = {{1000, 8000}, {4000, 8000}, {2000, 6000},
+                                          {1000, 3000}, {50, 10000},  {5000, 6000}};
+    const unsigned seeds = 40, rounds = 10;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(range_ms) * seeds; i++) {
+        struct store s = {
+            .workers = CONNECTIONS, .cost_ns = 30 * ZC_NS_PER_MS, .seed = (unsigned)i};
+        overload_init(&s.overload);
+        if (i % 2) /* the store was fast before */
+            run(&s, 50);
+        s.cost_ns = range_ms[i / seeds][0] * ZC_NS_PER_MS;
+        s.spread_ns = range_ms[i / seeds][1] * ZC_NS_PER_MS - s.cost_ns;
+        double took =
+            (double)run(&s, rounds * CONNECTIONS) / ((double)s.cost_ns + (double)s.spread_ns / 2);
+        /* The last requests end up to a round late, and the first window needs three to open. */
+        if (took > rounds + (i % 2 ? 2 : 5.5))
+            fail_msg("case %zu: %.2f rounds", i, took);
+    }
+}
+
 static void slow_answers_without_a_queue_keep_the_window(void **state)
 {
     for (unsigned batch = 1; batch <= CONNECTIONS; batch++) {
@@ -165,6 +186,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_store_is_used_fully_with_a_short_queue),
+        cmocka_unit_test(a_parallel_store_with_uneven_latency_gets_all_connections),
         cmocka_unit_test(slow_answers_without_a_queue_keep_the_window),
         cmocka_unit_test(only_a_timeout_that_was_not_overtaken_cuts_the_window),
         cmocka_unit_test(hung_requests_leave_the_window_as_it_was),
