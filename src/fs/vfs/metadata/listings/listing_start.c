@@ -84,7 +84,8 @@ void vfs_list_more(struct zc_vfs *v, struct vfs_dir *d)
     bool continues = vfs_bookmark_take(v, d, &at);
     if (continues) {
         d->listing = true;
-        d->wanted = d->awaited = false;
+        d->wanted = false;
+        d->awaited = false;
         d->list_log_position = vfs_changes_now(d);
     }
     pthread_mutex_unlock(&d->lock);
