@@ -236,8 +236,11 @@ static void limit_judge_load(struct limit *l, struct limit_req *req, bool answer
         unsigned served = overload_served(&l->overload[in->op], &req->overload_ticket);
         l->first_window = ZC_MAX(l->first_window, overload_first_window(served, in->silence.ns));
     }
-    if (in->op == ZC_OP_LIST)
-        atomic_store(&l->list_window, limit_overload_window(l, ZC_OP_LIST));
+    /* Splitting a listing costs extra requests, so one late page is reason enough to split less. */
+    const struct overload *lists = &l->overload[ZC_OP_LIST];
+    if (in->op == ZC_OP_LIST && lists->window)
+        atomic_store(&l->list_window,
+                     ZC_MIN(lists->window, lists->proven ? lists->proven : OVERLOAD_UNLIMITED));
 }
 
 /* Locked. The next to go, or NULL. */

@@ -172,7 +172,8 @@ void overload_ended(struct overload *o, struct overload_ticket *t, const struct 
     struct overload_ticket in_queue = *t;
     in_queue.position = passes ? t->position : overload_served(o, t);
     o->window = ZC_MAX(o->window, proven_window(o, &in_queue, silence));
-    if (t->number > o->round || (!overtaken && proven_window(o, t, silence) < t->position))
+    o->proven = proven_window(o, t, silence);
+    if (t->number > o->round || (!overtaken && o->proven < t->position))
         end_round(o, t, silence);
 }
 

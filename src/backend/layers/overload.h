@@ -25,6 +25,7 @@ struct overload {
     unsigned window;  /* 0 until the first answer or timeout */
     unsigned running; /* requests in flight that were not passed */
     unsigned window_before_silence;
+    unsigned proven;        /* the window that the last answer shows to be safe; 0 before it */
     struct zc_list tickets; /* of these requests, the oldest first */
     int64_t answer_ns;      /* when the last answer came */
     int64_t wait_ns;        /* how long it took */
