@@ -4,8 +4,9 @@
  *
  * Each job runs with the throttle, without prefetch, and with unlimited prefetch. The throttle is
  * judged against the better of the other two. A response waits for the store, and then crosses the
- * link in segments, which queue in the link's buffer. Prefetch takes a group of files after a few
- * opens, and asks the throttle at the same moments as the engine does.
+ * link in segments, which queue in the link's buffer. A shaped link is a token bucket that passes
+ * small bodies at once, and drops segments when its buffer is full. Prefetch takes a group of files
+ * after a few opens, and asks the throttle at the same moments as the engine does.
  *
  *     sim_throttle [FIRST_SEED [SEEDS]]    runs the named jobs and a drawn grid with each seed
  */
@@ -33,6 +34,7 @@
 #define PEER_MS 0.5
 #define STRAGGLER 30
 #define HICCUP_READS 500U
+#define RETRANSMIT_MS 200.0
 
 struct job {
     const char *name;
@@ -53,6 +55,7 @@ struct job {
     double on_peers; /* the share of files that peers have; their prefetch ends without data */
     double later_latency, later_link; /* factors that apply after a quarter of the epoch */
     bool tls;                         /* whole records, and handshakes on new connections */
+    bool shaped;                      /* the link is a token bucket that holds half its buffer */
 };
 
 enum policy { DIRECT, UNLIMITED, THROTTLED };
@@ -215,7 +218,8 @@ static void open_next(struct world *w)
 /* Returns the length of the file's segment at an offset. Large files have long ones, for speed. */
 static double segment(const struct world *w, const struct file *f, double offset)
 {
-    double length = fmax(w->job.tls ? TLS_RECORD : PACKET, floor(w->job.kib * KIB / 16));
+    double least = w->job.tls || w->job.shaped ? TLS_RECORD : PACKET;
+    double length = fmax(least, floor(w->job.kib * KIB / 16));
     return fmin(length, f->size - offset);
 }
 
@@ -224,7 +228,13 @@ static void send_segment(struct world *w, struct file *f)
 {
     double bytes = segment(w, f, f->sent), rate = w->link_rate * later(w, w->job.later_link);
     double paced_ms = w->now_ms + (w->job.stream_mb > 0 ? bytes / w->job.stream_mb / 1000 : 0);
-    w->link_free_ms = fmax(w->link_free_ms, w->now_ms) + bytes / rate;
+    if (w->job.shaped &&
+        w->link_free_ms - w->now_ms > w->job.buffer_ms * (0.5 + uniform(&w->random))) {
+        schedule(w, w->now_ms + RETRANSMIT_MS, SEND, f);
+        return;
+    }
+    double tokens_ms = w->job.shaped ? w->job.buffer_ms / 2 : 0;
+    w->link_free_ms = fmax(w->link_free_ms, w->now_ms - tokens_ms) + bytes / rate;
     schedule(w, fmax(w->link_free_ms, paced_ms), ARRIVE, f);
     f->sent += bytes;
     double ahead_ms = fmin(w->job.buffer_ms, 32 * bytes / rate); /* bounds the events */
@@ -361,6 +371,17 @@ static const struct job jobs[] = {
     {"a link that becomes full", 4, 100, 30, IDLE, 1.25, .ranks = 4, .later_link = IDLE / 4},
     {"a full link, 8 KiB", 4, 8, 1, 13, 1.25, .ranks = 4, .buffer_ms = 30},
     {"a full link, 8 KiB with TLS", 4, 8, 5, 3, 1.25, .ranks = 4, .buffer_ms = 30, .tls = true},
+    {"a shaped link, 8 KiB", 4, 8, 1, 34, 1.25, 1000, .ranks = 4, .scatter = 0.3, .buffer_ms = 100,
+     .shaped = true},
+    /* Retransmissions scatter the downloads' times so widely that the evidence comes and goes. */
+    {"a shaped link, short queue", 4, 8, 1, 34, 1.6, 1000, .ranks = 4, .scatter = 0.3,
+     .buffer_ms = 30, .shaped = true},
+    {"a shaped link, 2 KiB", 8, 2, 2, 8, 1.6, 1000, .ranks = 4, .sizes = 0.5, .scatter = 0.3,
+     .buffer_ms = 30, .shaped = true},
+    {"a shaped link, far", 4, 8, 20, 3, 1.25, 1000, .ranks = 4, .scatter = 0.3, .buffer_ms = 100,
+     .shaped = true},
+    {"a shaped link that is idle", 4, 8, 40, IDLE, 1.1, .scatter = 0.3, .buffer_ms = 30,
+     .shaped = true},
     {"a full link, chunks", 4, 6000, 20, 4, 1.25, 500, .ranks = 4, .sizes = 0.3, .stream_mb = 80},
     {"a full link, mixed sizes", 4, 30, 20, 4, 1.25, .ranks = 4, .sizes = 1.5, .buffer_ms = 10},
     {"a full link, deep buffers", 4, 100, 20, 8, 1.25, .ranks = 4, .sizes = 0.5, .buffer_ms = 4000},

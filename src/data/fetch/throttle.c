@@ -12,8 +12,7 @@
 #define THROTTLE_HICCUP 1.2         /* so many slow downloads of each reader may be chance */
 #define THROTTLE_MARGIN 2.0         /* likewise, a further delay of so many downloads */
 #define THROTTLE_LEAST 4.0          /* the lowest limit on concurrent prefetches */
-/* Evidence lasts for so many reads per prefetch that it took, which bounds the cost of renewing
- * it. */
+/* Evidence lasts for so many reads per prefetch that it took, which bounds its cost. */
 #define THROTTLE_LIFETIME 12U
 #define THROTTLE_LIFETIME_MAX 768U
 
@@ -40,13 +39,10 @@ static double throttle_full_slowdown(const struct fetch_throttle *t)
     return ZC_MAX(throttle_in_flight(&t->beside) / throttle_in_flight(&t->alone), 1.0);
 }
 
-/* Returns the time that downloads would take alone. Only a body's time depends on its size. */
-static double throttle_expected_ns(const struct throttle_sample *alone, double downloads,
-                                   double bytes, double wait_ns)
+/* Returns the time that bodies would take alone. Unlike a wait, it depends on their size. */
+static double throttle_bodies_ns(const struct fetch_throttle *t, double bytes)
 {
-    /* Load never shortens a wait, but the first downloads include the setup of connections. */
-    return ZC_MIN(downloads * alone->wait_ns / alone->downloads, wait_ns) +
-           bytes * alone->body_ns / alone->bytes;
+    return bytes * t->alone.body_ns / t->alone.bytes;
 }
 
 static bool throttle_link_is_full(const struct fetch_throttle *t)
@@ -54,22 +50,25 @@ static bool throttle_link_is_full(const struct fetch_throttle *t)
     const struct throttle_sample *s = &t->beside;
     if (s->downloads == 0)
         return false;
-    double expected_ns = throttle_expected_ns(&t->alone, s->downloads, s->bytes, s->wait_ns);
-    double delay = (s->wait_ns + s->body_ns) / expected_ns - 1;
+    /* Load never shortens a wait, but the first downloads include the setup of connections. */
+    double waits_ns = ZC_MIN(s->downloads * t->alone.wait_ns / t->alone.downloads, s->wait_ns);
+    double delay = (s->wait_ns + s->body_ns) / (waits_ns + throttle_bodies_ns(t, s->bytes)) - 1;
     double readers = s->load.reads / s->downloads;
     double share = ZC_MAX(THROTTLE_SLOWDOWN, THROTTLE_HICCUP * readers / s->downloads);
-    if (t->alone.body_ns > t->alone.wait_ns) /* the link is busy even without prefetch */
-        share /= 2;
+    if (t->alone.body_ns / t->alone.downloads > waits_ns / s->downloads)
+        share /= 2; /* the link is busy even without prefetch */
     return delay > share * (throttle_full_slowdown(t) - 1) + THROTTLE_MARGIN / s->downloads;
 }
 
 /* Returns the number of downloads that the link is known to carry: while a response is awaited, it
  * has time for so many bodies like those of the readers. */
-static double throttle_known_capacity(const struct throttle_sample *alone)
+static double throttle_known_capacity(const struct fetch_throttle *t)
 {
-    if (alone->downloads == 0)
+    if (t->alone.downloads == 0)
         return 0;
-    return throttle_in_flight(alone) * ZC_MAX(alone->wait_ns / (alone->body_ns + 1), 1.0);
+    /* Tiny bodies arrive at once even on a full link, whose queue then looks like latency. */
+    double bodies = t->was_full ? 1 : t->alone.wait_ns / (t->alone.body_ns + 1);
+    return throttle_in_flight(&t->alone) * ZC_MAX(bodies, 1.0);
 }
 
 /* Adds a reader's complete download to its sample. */
@@ -86,15 +85,19 @@ static void throttle_record(struct fetch_throttle *t, const struct throttle_down
     s->bytes = kept * s->bytes + (double)d->bytes;
     s->load.reads = kept * s->load.reads + reads;
     s->load.prefetches = kept * s->load.prefetches + prefetches;
-    double wait_ns = (double)(d->first_byte_ns - d->began_ns), counted = 1;
-    if (!is_alone) { /* a longer delay than a full link explains has another cause */
-        double expected_ns = throttle_expected_ns(&t->alone, 1, (double)d->bytes, wait_ns);
-        counted = ZC_MIN(expected_ns * throttle_full_slowdown(t) / took_ns, 1.0);
+    if (!is_alone) { /* stuck readers count at once, but a hiccup for at most one round */
+        double usual_ns =
+            t->alone.wait_ns / t->alone.downloads + throttle_bodies_ns(t, (double)d->bytes);
+        took_ns =
+            ZC_MIN(t->integral.reads - t->sampled_ns, reads * usual_ns * throttle_full_slowdown(t));
     }
-    s->wait_ns = kept * s->wait_ns + counted * wait_ns;
-    s->body_ns = kept * s->body_ns + counted * (took_ns - wait_ns);
+    t->sampled_ns = t->integral.reads;
+    double wait_ns = (double)(d->first_byte_ns - d->began_ns);
+    s->wait_ns = kept * s->wait_ns + wait_ns;
+    s->body_ns = kept * s->body_ns + took_ns - wait_ns;
     if (is_alone && (t->lifetime == 0 || --t->lifetime == 0))
         t->beside = (struct throttle_sample){0};
+    t->was_full |= throttle_link_is_full(t);
     t->growth = throttle_link_is_full(t) ? 0 : t->growth + !is_alone;
 }
 
@@ -159,7 +162,7 @@ bool fetch_throttle_admits(struct fetch_throttle *t)
 {
     pthread_mutex_lock(&t->lock);
     bool full = throttle_link_is_full(t);
-    double first = full ? 0 : throttle_known_capacity(&t->alone);
+    double first = full ? 0 : throttle_known_capacity(t);
     bool admits = !(full && t->load.reads > 0) &&
                   t->load.prefetches < ZC_MAX(first, THROTTLE_LEAST) + t->growth;
     pthread_mutex_unlock(&t->lock);

@@ -11,9 +11,9 @@
  * the evidence expires.
  *
  * Prefetch cannot be recalled, so it starts with as many downloads as the link has been seen to
- * carry while one response is awaited. For a distant store, that is no restriction. Each download
- * of a reader that yields no evidence allows one more, and so does each prefetch while no reader
- * waits.
+ * carry while one response is awaited. For a distant store, that is no restriction. On a link that
+ * has been full, it starts with one for each reader. Each download of a reader that yields no
+ * evidence allows one more, and so does each prefetch while no reader waits.
  *
  * Threads: any, but one at a time for each download. The lock is a leaf lock.
  */
@@ -49,9 +49,11 @@ struct fetch_throttle {
     pthread_mutex_t lock;
     struct throttle_load load, integral; /* the second is over the time until changed_ns */
     int64_t changed_ns;
+    double sampled_ns; /* integral.reads at the last download of a sample */
     struct throttle_sample alone, beside;
     unsigned lifetime; /* of `beside`: the downloads that readers may still make alone */
     double growth;     /* of the limit, since the link last counted as full */
+    bool was_full;     /* it has ever done so */
 };
 
 void fetch_throttle_init(struct fetch_throttle *t);
