@@ -6,7 +6,9 @@ requested from the store, so the counts do not depend on the machine's speed."""
 
 import dataclasses
 import json
+import os
 import random
+import signal
 from pathlib import Path
 
 import pytest
@@ -103,6 +105,13 @@ def test_prefetch_replaces_the_last_jobs_data(site):
     assert costs.misses <= 0.2 and costs.store <= 1.05, costs
 
 
+def test_prefetch_leaves_space_for_the_files_that_a_reader_owns(site):
+    keys = fill(site, data_set(1500, 500, 64 << 10))
+    readers = site.start(6, "--cache-size", "32MiB")[:2]
+    site.run(readers, divide(keys, 2), workers=8)
+    assert site.run(readers, divide(keys[::-1], 2), workers=40).store <= 0.02
+
+
 def test_readers_without_a_share_prefetch_into_the_cache_nodes(site):
     keys = fill(site, data_set(1600, 400))
     site.start(2)
@@ -185,6 +194,29 @@ def test_a_sparse_subset_costs_no_more_than_on_one_node(site, zc, subset, folder
     assert site.store.sent <= on_one_node
 
 
+@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize(("folder", "step"), [(12, 4), (12, 3), (20, 7)])
+def test_the_same_frames_of_each_clip_cost_little_more_than_their_bytes(site, nodes, folder, step):
+    keys = fill(site, data_set(400 * folder, folder))
+    frames = [key for i, key in enumerate(keys) if i % folder % step == 0]
+    assert site.run(site.start(nodes), divide(frames, nodes), workers=16).store <= 1.5
+
+
+def test_a_rank_in_listing_order_is_prefetched_again_after_evictions(site, zc):
+    keys = fill(site, data_set(1600, 1600, 128 << 10))[::4]
+    mount = zc.mount("s3://bucket", "--frozen", server=site.store, size="24MiB")
+    site.run([mount], [keys])
+    site.store.requests.clear()
+    misses = 0
+    for key in keys:
+        before = site.store.count(key=key)
+        mount.read(key)
+        misses += site.store.count(key=key) > before
+        let_timers_run(0.002)
+    downloads = sum(site.store.count(key=key) for key in keys)
+    assert misses < downloads / 2  # A full cache has little space for prefetch.
+
+
 def test_prefetch_stops_with_the_job(site):
     keys = fill(site, data_set(3200, 800))
     site.run(site.start(4), [share[:50] for share in divide(keys, 4)])
@@ -208,6 +240,31 @@ def test_nodes_that_read_their_own_files_prefetch_only_those(site):
     owners = {key: file["node"] for key, file in zip(keys, located, strict=True)}
     costs = site.run(mounts, [[key for key in divide(keys, 1)[0] if owners[key] == f"n{i + 1}"] for i in range(8)])
     assert costs.misses <= 0.5 and costs.store <= 1.01 and costs.between <= 0.05, costs
+
+
+def test_a_source_can_be_removed_while_its_tallies_wait_for_a_paused_node(site, zc, tmp_path):
+    keys, snapshot = fill(site, data_set(1280, 4)), tmp_path / "snapshot"
+    zc.ok("snapshot", "save", snapshot, zc.mount("s3://bucket", server=site.store).path)
+    site.store.put("other/file", b"data")
+    mounts = [site.nodes.start(i + 1, "/other=s3://bucket/other", server=site.store) for i in range(3)]
+    site.nodes.meet(*mounts)
+    reader, paused = mounts[0], mounts[2]
+    zc.ok("source", "add", "--snapshot", snapshot, reader.path, "/set=s3://bucket")
+    assert list(Path(reader.path).rglob("*"))
+    located = json.loads(zc.run("locate", "--json", *(reader.join(f"set/{key}") for key in keys)).stdout)["files"]
+    own = [f"set/{key}" for key, file in zip(keys, located, strict=True) if file["node"] == "n1"]
+    directories = [os.open(path, os.O_PATH) for path in Path(reader.join("set/data")).iterdir()]
+    os.kill(paused.pid, signal.SIGSTOP)
+    try:
+        for name in divide(own, 1)[0]:
+            reader.read(name)
+        zc.ok("source", "remove", "--force", reader.path, "/set")
+    finally:
+        os.kill(paused.pid, signal.SIGCONT)
+    let_timers_run(0.5)
+    for fd in directories:
+        os.close(fd)
+    assert reader.read("other/file") == b"data" and reader.umount().returncode == 0
 
 
 def test_owners_of_an_earlier_release_do_not_stop_prefetch(site, zc, monkeypatch):
