@@ -525,11 +525,11 @@ struct zc_req {
 
 /* Returns the stall timeout of one of the request's transfers, which is normally usual_ns. A store
  * that answers late may have a long queue, which every further attempt would lengthen. A longer
- * timeout leaves a third of the request's time for another attempt, in case of an outage. */
+ * timeout leaves the request time for another attempt, in case of an outage. */
 static inline int64_t zc_req_transfer_stall_ns(const struct zc_req *req, int64_t usual_ns)
 {
     int64_t left_ns = req->stall_ns ? req->stall_ns : INT64_MAX;
-    int64_t longer_ns = req->patient ? ZC_MIN(2 * usual_ns, left_ns / 3 * 2) : 0;
+    int64_t longer_ns = req->patient ? ZC_MIN(2 * usual_ns, left_ns - usual_ns / 3) : 0;
     return ZC_MAX(ZC_MIN(usual_ns, left_ns), longer_ns);
 }
 

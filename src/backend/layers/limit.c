@@ -23,6 +23,8 @@
 
 #include <errno.h>
 
+#include <string.h>
+
 #define LIMIT_REQUESTS 64
 #define LIMIT_TURN 32 /* requests that one turn of the pump starts */
 /* The overload window before any download has had a byte. Quick metadata says nothing about the
@@ -47,7 +49,7 @@ struct limit {
     struct overload overload[ZC_OP_N];
     int64_t first_attempt_ns[ZC_OP_N]; /* when the last request that was no retry was sent */
     int64_t last_wait_ns;              /* of the source's last answer */
-    /* When the source's last answer came, if it took a quarter of the usual stall timeout; else 0. */
+    /* When an answer last took a quarter of the usual stall timeout; 0: never. */
     int64_t late_answer_ns;
     int64_t very_late_answer_ns[ZC_OP_N]; /* the same for an operation, and half of the timeout */
     /* While an operation only times out, moved_ns at its first timeout; else 0. The answers to other
@@ -167,6 +169,12 @@ static bool limit_is_recent(int64_t answer_ns)
     return answer_ns && zc_now_ns() - answer_ns < LIMIT_RECENT_NS;
 }
 
+/* Returns true if a timeout may be due to a queue, and not to an outage. Locked. */
+static bool limit_may_be_busy(const struct limit *l, enum zc_op op)
+{
+    return limit_is_recent(l->late_answer_ns) || (op == ZC_OP_GET && !l->overload[op].answers);
+}
+
 /* Returns true if a request may start although the overload window is full. Locked. */
 static bool limit_is_exempt(const struct limit *l, const struct limit_req *req)
 {
@@ -176,7 +184,7 @@ static bool limit_is_exempt(const struct limit *l, const struct limit_req *req)
     /* A waiting reader goes first, unless it may still be in the store's queue. Listings keep to the
        window, because one caller can start many. */
     if (in->op < ZC_OP_WRITES && in->op != ZC_OP_LIST)
-        return !in->after_timeout || !limit_is_recent(l->late_answer_ns);
+        return !in->after_timeout || !limit_may_be_busy(l, in->op);
     /* After an outage, the requests that fill the window may be stuck although the store is back. */
     return !in->after_timeout && l->overload[in->op].silent;
 }
@@ -195,6 +203,18 @@ static int64_t limit_probe_ns(const struct limit *l, const struct limit_req *req
     return last_ns + ZC_MAX(pause_ns, last_ns - ZC_MAX(req->since_ns, answer_ns));
 }
 
+/* Returns true if the window holds a request for the same key, so that a probe would tell nothing.
+ * Locked. */
+static bool limit_key_is_running(struct limit *l, const struct zc_req *in)
+{
+    zc_list_each (const struct limit_req, other, &l->overload[in->op].tickets,
+                  overload_ticket.link) {
+        if (strcmp(other->base.in.path, in->path) == 0)
+            return true;
+    }
+    return false;
+}
+
 /* Returns the first request of a queue that its overload window admits, or NULL. A listing that no
  * application waits for comes last. A probe is the newest request, which is the least likely to be
  * related to those that hang. Locked. */
@@ -207,6 +227,8 @@ static struct zc_list *limit_first_admitted(struct limit *l, int prio)
         if (l->overload[in->op].running >= limit_overload_window(l, in->op) &&
             !limit_is_exempt(l, req)) {
             int64_t at_ns = limit_probe_ns(l, req);
+            if (at_ns <= now && limit_key_is_running(l, in))
+                continue;
             probe = at_ns <= now ? &req->link : probe;
             next_probe_ns = ZC_MIN(next_probe_ns, at_ns);
             continue;
@@ -225,14 +247,18 @@ static void limit_judge_load(struct limit *l, struct limit_req *req, bool answer
 {
     const struct zc_req *in = &req->base.in;
     int64_t now = zc_now_ns();
-    overload_ended(&l->overload[in->op], &req->overload_ticket, &in->silence, !answered, now);
+    /* A longer timeout is a reserve, which the window must not fill. */
+    struct zc_silence usual = in->silence;
+    usual.timeout_ns /= in->patient ? 2 : 1;
+    overload_ended(&l->overload[in->op], &req->overload_ticket, &usual, !answered, now);
     if (l->overload[in->op].silent && in->silence.timed_out && !l->silent_ns[in->op])
         l->silent_ns[in->op] = ZC_MAX(atomic_load(&l->moved_ns), req->since_ns);
     if (answered && in->silence.timeout_ns) {
-        int64_t usual_ns = in->silence.timeout_ns / (in->patient ? 2 : 1);
         l->last_wait_ns = in->silence.ns;
-        l->late_answer_ns = in->silence.ns > usual_ns / 4 ? now : 0;
-        l->very_late_answer_ns[in->op] = in->silence.ns > usual_ns / 2 ? now : 0;
+        if (usual.ns > usual.timeout_ns / 4)
+            l->late_answer_ns = now;
+        if (usual.ns > usual.timeout_ns / 2)
+            l->very_late_answer_ns[in->op] = now;
         unsigned served = overload_served(&l->overload[in->op], &req->overload_ticket);
         l->first_window = ZC_MAX(l->first_window, overload_first_window(served, in->silence.ns));
     }
@@ -259,9 +285,8 @@ static struct limit_req *limit_next(struct limit *l)
         return NULL;
     struct limit_req *req = zc_list_entry(it, struct limit_req, link);
     struct zc_req *in = &req->base.in;
-    in->patient =
-        limit_is_recent(l->very_late_answer_ns[in->op]) ||
-        (in->after_timeout && l->overload[in->op].silent && limit_is_recent(l->late_answer_ns));
+    in->patient = limit_is_recent(l->very_late_answer_ns[in->op]) ||
+                  (in->after_timeout && limit_may_be_busy(l, in->op));
     bool bulk = in->op >= ZC_OP_WRITES && ZC_MAX(in->len, in->size) > ZC_MIB;
     zc_list_del(it);
     req->sent_ns = zc_now_ns();

@@ -57,10 +57,14 @@ static bool was_alone(const struct overload *o, const struct overload_ticket *t)
     return t->position == 1 && t->number == o->started;
 }
 
-/* Returns true if other answers have divided a request's time into at least three short steps. */
-static bool was_queued(const struct overload *o, const struct overload_ticket *t)
+/* Returns true if other answers have divided a request's time into at least three short steps. The
+ * answers to other nodes are invisible, so a wait of half the timeout is suspect in any case. */
+static bool may_have_queued(const struct overload *o, const struct overload_ticket *t,
+                            const struct zc_silence *s)
 {
-    return !t->passed && t->gap_ns < (o->answer_ns - t->sent_ns) / 5 * 2;
+    if (t->passed || was_alone(o, t))
+        return false;
+    return t->gap_ns < (o->answer_ns - t->sent_ns) / 5 * 2 || s->ns > s->timeout_ns / 2;
 }
 
 /* Judges the window by the first answer of a round, or by an earlier one that misses the target. */
@@ -68,15 +72,16 @@ static void end_round(struct overload *o, const struct overload_ticket *t,
                       const struct zc_silence *s)
 {
     o->round = o->started;
+    bool suspect = may_have_queued(o, t, s);
     bool queues = !undo_useless_cuts(o, t, s->ns) && s->ns > least_target_ns(t, s) / 4 &&
-                  s->ns > grown_ns(o, s) && was_queued(o, t);
+                  s->ns > grown_ns(o, s) && suspect;
     if (queues)
         o->window = proven_window(o, t, s);
     if (queues && o->window < t->position && t->position >= o->before.position) {
         o->before.position = t->position;
         o->before.wait_ns = s->ns;
     }
-    if (!was_queued(o, t))
+    if (was_alone(o, t) || (!suspect && s->ns < 2 * least_target_ns(t, s)))
         o->base_ns = s->ns;
 }
 

@@ -7,7 +7,8 @@
  * within the target, even if the store serves one at a time. Every answer may raise the window to
  * that number, but the requests that it has overtaken do not count toward n. An answer may lower it
  * only if waits have grown and it shows a queue: the store has answered other requests one after
- * another throughout its wait. Neither a single slow request nor a slow, parallel batch does that.
+ * another throughout its wait, which neither a single slow request nor a slow, parallel batch does.
+ * Other nodes' answers are invisible, so a wait of half the timeout also counts as a queue.
  *
  * A request that a much later one has passed is in no queue, and gives up its place in the window.
  *

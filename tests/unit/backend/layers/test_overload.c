@@ -118,6 +118,50 @@ static void a_parallel_store_with_uneven_latency_gets_all_connections(void **sta
     }
 }
 
+/* Runs jobs of several nodes on a store with one worker. Returns the longest wait after the start,
+ * when each node has sent its first window. */
+static int64_t run_together(struct store *nodes, unsigned n, unsigned requests)
+{
+    int64_t free_ns = 0, now = 0, longest_ns = 0;
+    for (unsigned answers = 0; answers < n * requests; answers++) {
+        struct store *s = NULL;
+        for (struct store *node = nodes; node < nodes + n; node++) {
+            node->now = now;
+            node->free_ns[0] = free_ns;
+            fill_window(node, requests);
+            free_ns = node->free_ns[0];
+            if (next_answer(node) && (!s || next_answer(node)->done_ns < next_answer(s)->done_ns))
+                s = node;
+        }
+        struct request *r = next_answer(s);
+        now = r->done_ns;
+        r->done_ns = 0;
+        if (r->ticket.number > 3 * (uint64_t)FIRST_WINDOW)
+            longest_ns = ZC_MAX(longest_ns, now - r->ticket.sent_ns);
+        answer(&s->overload, &r->ticket, now - r->ticket.sent_ns);
+    }
+    return longest_ns;
+}
+
+/* A node sees the other nodes' requests only as gaps between its own answers. */
+static void nodes_that_share_a_queue_keep_it_short(void **state)
+{
+    static struct store nodes[4];
+    for (unsigned n = 2; n <= ZC_ARRAY_SIZE(nodes); n++) {
+        for (int64_t cost_ms = 100; cost_ms <= 1500; cost_ms += 100) {
+            for (unsigned i = 0; i < n; i++) {
+                nodes[i] = (struct store){.workers = 1, .cost_ns = cost_ms * ZC_NS_PER_MS};
+                overload_init(&nodes[i].overload);
+            }
+            int64_t longest_ns = run_together(nodes, n, 300);
+            /* Each node rounds its window up. */
+            if (longest_ns > TIMEOUT_NS + n * cost_ms * ZC_NS_PER_MS)
+                fail_msg("%u nodes, %d ms each: waits of %.1f s", n, (int)cost_ms,
+                         (double)longest_ns / 1e9);
+        }
+    }
+}
+
 static void slow_answers_without_a_queue_keep_the_window(void **state)
 {
     for (unsigned batch = 1; batch <= CONNECTIONS; batch++) {
@@ -187,6 +231,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_store_is_used_fully_with_a_short_queue),
         cmocka_unit_test(a_parallel_store_with_uneven_latency_gets_all_connections),
+        cmocka_unit_test(nodes_that_share_a_queue_keep_it_short),
         cmocka_unit_test(slow_answers_without_a_queue_keep_the_window),
         cmocka_unit_test(only_a_timeout_that_was_not_overtaken_cuts_the_window),
         cmocka_unit_test(hung_requests_leave_the_window_as_it_was),
