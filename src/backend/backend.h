@@ -485,7 +485,8 @@ struct zc_req {
     struct zc_about *about;         /* GET, PUT; may be NULL */
     struct zc_latest *latest;       /* PUT, APPEND; may be NULL */
 
-    /* LIST: while this is false, other queued requests of the same priority go first. NULL: true. */
+    /* LIST: while this is false, other queued requests of the same priority go first. NULL:
+     * true. */
     const _Atomic bool *awaited;
     bool after_timeout;    /* an earlier attempt has timed out; set by retry.c */
     bool patient;          /* the store has recently answered late; set by limit.c */
@@ -633,7 +634,8 @@ struct zc_backend {
        it. NULL if the store has no commits. */
     const char *commit;
     const _Atomic int64_t *paused_until_ns; /* see zc_backend_paused_until; may be NULL */
-    /* The number of listing requests that the store answers in time (layers/overload.h). NULL: any. */
+    /* The number of listing requests that the store answers in time (layers/overload.h). NULL:
+     * any. */
     const _Atomic unsigned *list_window;
     struct zc_manifest *manifest; /* see manifest.h; may be NULL */
     struct zc_traits traits;

@@ -143,8 +143,8 @@ bool hdfs_node_is_bad(const struct hdfs_dn *dn);
 /* Adds a DataNode that has served a read to the choices of hdfs_nodes_pick_recent. */
 void hdfs_nodes_add_recent(struct hdfs_nodes *n, struct hdfs_dn *dn);
 /* Picks one of the recently used DataNodes in turn, or another one that has fewer reads in flight.
- * Returns NULL if the one in turn has failed, and periodically, so that the caller asks the NameNode
- * and the load spreads to further DataNodes. */
+ * Returns NULL if the one in turn has failed, and periodically, so that the caller asks the
+ * NameNode and the load spreads to further DataNodes. */
 struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n);
 /* Returns true if a recently used DataNode other than `dn` answers promptly. */
 bool hdfs_nodes_have_prompt(struct hdfs_nodes *n, const struct hdfs_dn *dn);
@@ -158,8 +158,9 @@ int hdfs_blocks_put(struct hdfs_nodes *n, const struct hdfs_key *key, uint64_t o
                     const char *json, size_t len);
 /* Invalidates the cached block locations of a file around `off`. */
 void hdfs_blocks_drop(struct hdfs_nodes *n, const struct hdfs_key *key, uint64_t off);
-/* Picks a DataNode that has the byte at `off`: a healthy one without a backlog if possible, and never
- * one in avoid[]. Returns NULL if there is none. Sets *known if the block's locations are cached. */
+/* Picks a DataNode that has the byte at `off`: a healthy one without a backlog if possible, and
+ * never one in avoid[]. Returns NULL if there is none. Sets *known if the block's locations are
+ * cached. */
 struct hdfs_dn *hdfs_blocks_pick(struct hdfs_nodes *n, const struct hdfs_key *key, uint64_t off,
                                  unsigned turn, struct hdfs_dn *const *avoid, size_t n_avoid,
                                  bool *known);

@@ -52,8 +52,8 @@ struct limit {
     /* When an answer last took a quarter of the usual stall timeout; 0: never. */
     int64_t late_answer_ns;
     int64_t very_late_answer_ns[ZC_OP_N]; /* the same for an operation, and half of the timeout */
-    /* While an operation only times out, moved_ns at its first timeout; else 0. The answers to other
-       operations must not keep its requests queued. */
+    /* While an operation only times out, moved_ns at its first timeout; else 0. The answers to
+       other operations must not keep its requests queued. */
     _Atomic int64_t silent_ns[ZC_OP_N];
     unsigned first_window;        /* of operations without an answer; 0 before any answer */
     unsigned first_gets;          /* the same for downloads, from the first bytes of long ones */
@@ -181,11 +181,12 @@ static bool limit_is_exempt(const struct limit *l, const struct limit_req *req)
     const struct zc_req *in = &req->base.in;
     if (req->background)
         return false;
-    /* A waiting reader goes first, unless it may still be in the store's queue. Listings keep to the
-       window, because one caller can start many. */
+    /* A waiting reader goes first, unless it may still be in the store's queue. Listings keep to
+       the window, because one caller can start many. */
     if (in->op < ZC_OP_WRITES && in->op != ZC_OP_LIST)
         return !in->after_timeout || !limit_may_be_busy(l, in->op);
-    /* After an outage, the requests that fill the window may be stuck although the store is back. */
+    /* After an outage, the requests that fill the window may be stuck although the store is
+     * back. */
     return !in->after_timeout && l->overload[in->op].silent;
 }
 

@@ -271,7 +271,8 @@ static void server_object(struct peer_server *s, struct zc_server_req *q, struct
     }
     /* What many want at the same moment goes from one to the other, whether it is here or still
        arriving: this node's link would else be what all of them wait for. A node that is asked in
-       place of a failed owner may wait for the requester, like its receivers, and must not refer. */
+       place of a failed owner may wait for the requester, like its receivers, and must not
+       refer. */
     if (!held && !zc_object_waits_for_peer(o, r->off, r->len, r->reach))
         server_place(s, r, zc_object_id(o).id, &child, refer);
     if (*refer) {

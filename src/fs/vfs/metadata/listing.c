@@ -303,7 +303,8 @@ static void listing_next(struct listing *l, bool in_order)
     if (++l->pages >= LISTING_SEQUENTIAL_PAGES && l->come > VFS_BIG_DIR && !l->ranges && in_order &&
         src->cfg.be->traits.trees) {
         l->ranges = vfs_ranges_new(l->v, src, l->req.path, l->token);
-        /* The ranges read ahead as far as the directory cache holds, and a stop would discard that. */
+        /* The ranges read ahead as far as the directory cache holds, and a stop would discard
+         * that. */
         if (l->come <= l->most)
             l->most = (uint32_t)ZC_MIN(ZC_MAX((uint64_t)l->most, l->v->keep), (uint64_t)UINT32_MAX);
     }

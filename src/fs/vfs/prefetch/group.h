@@ -151,8 +151,9 @@ bool span_reads_own_files(const struct zc_vfs *v, const struct vfs_dir *d);
 uint64_t span_key(const struct vfs_dir *d, enum span_type type, uint32_t first, uint32_t rows);
 /* Changes a tally, in the cluster if there is one. */
 void span_tally(struct zc_vfs *v, struct zc_tally_change change);
-/* Likewise sets bits, and passes the result to a copy of the `size` bytes that begin with r. That may
- * happen during the call, and does not happen if the directory or its source is gone by then. */
+/* Likewise sets bits, and passes the result to a copy of the `size` bytes that begin with r. That
+ * may happen during the call, and does not happen if the directory or its source is gone by
+ * then. */
 void span_report(const struct span_report *r, size_t size, uint64_t set);
 /* Waits until no report awaits its result. */
 void span_await_reports(struct zc_vfs *v);

@@ -24,7 +24,8 @@ static int look_up(struct nt_names *t, unsigned number, struct zc_node *node)
     return nt_look(t, name, node);
 }
 
-/* Looks up files in a scattered order, until the store has sent so many pages or the whole listing. */
+/* Looks up files in a scattered order, until the store has sent so many pages or the whole
+ * listing. */
 static void look_up_until(struct nt_names *t, unsigned pages)
 {
     struct zc_node node;
@@ -85,7 +86,8 @@ static void lookups_request_each_page_once(void **state)
     }
 }
 
-/* The store changes within the first pages. The shop's tokens are positions, so it keeps its size. */
+/* The store changes within the first pages. The shop's tokens are positions, so it keeps its
+ * size. */
 static void replace_names(struct nt_names *t)
 {
     free((char *)t->shop.entries[1].name);

@@ -77,8 +77,9 @@ int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const s
     return 0;
 }
 
-/* Returns true if the current listing must neither replace nor remove the entry. In a frozen source,
- * the listing after a continued one only adds names, because applications have used the others. */
+/* Returns true if the current listing must neither replace nor remove the entry. In a frozen
+ * source, the listing after a continued one only adds names, because applications have used the
+ * others. */
 static bool entry_outranks_listing(const struct zc_vfs *v, const struct vfs_dir *d,
                                    const struct vfs_entry *e)
 {
