@@ -235,7 +235,8 @@ def test_hung_keys_do_not_stop_the_warming_of_others(busy, background, hung, aft
 def test_slow_answers_without_a_queue_delay_no_other_application(busy, background, call, slow):
     """After `slow` simultaneous slow calls, as many are stuck while another application makes its own."""
     capacity = busy.capacity(Parallel)
-    m = busy.s3({f"{kind}{i}/file": b"" for kind in ("quick", "slow", "stuck") for i in range(3)}, capacity)("--writable")
+    files = {f"{kind}{i}/file": b"" for kind in ("quick", "slow", "stuck") for i in range(3)}
+    m = busy.s3(files, capacity)("--writable")
     os.listdir(m)
 
     def run(directory):
