@@ -530,7 +530,7 @@ struct zc_req {
 static inline int64_t zc_req_transfer_stall_ns(const struct zc_req *req, int64_t usual_ns)
 {
     int64_t left_ns = req->stall_ns ? req->stall_ns : INT64_MAX;
-    int64_t longer_ns = req->patient ? ZC_MIN(2 * usual_ns, left_ns - usual_ns / 3) : 0;
+    int64_t longer_ns = req->patient ? ZC_MIN(2 * usual_ns, left_ns - usual_ns / 2) : 0;
     return ZC_MAX(ZC_MIN(usual_ns, left_ns), longer_ns);
 }
 

@@ -177,8 +177,11 @@ void overload_ended(struct overload *o, struct overload_ticket *t, const struct 
     struct overload_ticket in_queue = *t;
     in_queue.position = passes ? t->position : overload_served(o, t);
     o->window = ZC_MAX(o->window, proven_window(o, &in_queue, silence));
-    o->proven = proven_window(o, t, silence);
-    if (t->number > o->round || (!overtaken && o->proven < t->position))
+    if (was_alone(o, t))
+        o->alone_ns = silence->ns;
+    o->proven =
+        window_for(t->position, silence->ns, ZC_MAX(least_target_ns(t, silence), 2 * o->alone_ns));
+    if (t->number > o->round || (!overtaken && proven_window(o, t, silence) < t->position))
         end_round(o, t, silence);
 }
 

@@ -37,6 +37,7 @@ struct overload {
     uint64_t answered;      /* the highest number of an answered request */
     uint64_t answers;       /* how many requests were answered */
     int64_t base_ns;        /* the wait that fewer requests would not shorten */
+    int64_t alone_ns;       /* the wait of the last request that had no other beside it */
     /* The state before the last cuts, until they have shortened the waits; position 0: none. */
     struct {
         unsigned position;
