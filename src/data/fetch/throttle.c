@@ -11,6 +11,7 @@
 #define THROTTLE_SLOWDOWN (1 / 3.0) /* the share of a full link's slowdown that is evidence */
 #define THROTTLE_HICCUP 1.2         /* so many slow downloads of each reader may be chance */
 #define THROTTLE_MARGIN 2.0         /* likewise, a further delay of so many downloads */
+#define THROTTLE_QUEUED 4.0         /* waits of so many times the shortest one show a queue */
 #define THROTTLE_LEAST 4.0          /* the lowest limit on concurrent prefetches */
 /* Evidence lasts for so many reads per prefetch that it took, which bounds its cost. */
 #define THROTTLE_LIFETIME 12U
@@ -18,7 +19,7 @@
 
 void fetch_throttle_init(struct fetch_throttle *t)
 {
-    *t = (struct fetch_throttle){0};
+    *t = (struct fetch_throttle){.queued_ns = (double)INT64_MAX};
     pthread_mutex_init(&t->lock, NULL);
 }
 
@@ -34,7 +35,7 @@ static double throttle_in_flight(const struct throttle_sample *s)
 }
 
 /* Returns the factor by which a full link would slow the downloads beside prefetch. */
-static double throttle_full_slowdown(const struct fetch_throttle *t)
+static double throttle_slowdown(const struct fetch_throttle *t)
 {
     return ZC_MAX(throttle_in_flight(&t->beside) / throttle_in_flight(&t->alone), 1.0);
 }
@@ -55,13 +56,12 @@ static bool throttle_link_is_full(const struct fetch_throttle *t)
     double delay = (s->wait_ns + s->body_ns) / (waits_ns + throttle_bodies_ns(t, s->bytes)) - 1;
     double readers = s->load.reads / s->downloads;
     double share = ZC_MAX(THROTTLE_SLOWDOWN, THROTTLE_HICCUP * readers / s->downloads);
-    if (t->alone.body_ns / t->alone.downloads > waits_ns / s->downloads)
+    if (t->alone.body_ns > ZC_MIN(t->alone.wait_ns, t->queued_ns * t->alone.downloads))
         share /= 2; /* the link is busy even without prefetch */
-    return delay > share * (throttle_full_slowdown(t) - 1) + THROTTLE_MARGIN / s->downloads;
+    return delay > share * (throttle_slowdown(t) - 1) + THROTTLE_MARGIN / s->downloads;
 }
 
-/* Returns the number of downloads that the link is known to carry: while a response is awaited, it
- * has time for so many bodies like those of the readers. */
+/* Returns how many downloads the link is known to carry while one response is awaited. */
 static double throttle_known_capacity(const struct fetch_throttle *t)
 {
     if (t->alone.downloads == 0)
@@ -85,14 +85,18 @@ static void throttle_record(struct fetch_throttle *t, const struct throttle_down
     s->bytes = kept * s->bytes + (double)d->bytes;
     s->load.reads = kept * s->load.reads + reads;
     s->load.prefetches = kept * s->load.prefetches + prefetches;
-    if (!is_alone) { /* stuck readers count at once, but a hiccup for at most one round */
-        double usual_ns =
-            t->alone.wait_ns / t->alone.downloads + throttle_bodies_ns(t, (double)d->bytes);
-        took_ns =
-            ZC_MIN(t->integral.reads - t->sampled_ns, reads * usual_ns * throttle_full_slowdown(t));
+    double wait_ns = (double)(d->first_byte_ns - d->began_ns);
+    t->queued_ns = ZC_MIN(t->queued_ns, THROTTLE_QUEUED * wait_ns);
+    /* A longer delay than a full link explains has another cause. Behind a queue, readers may be
+     * stuck in retransmissions, so the time of unfinished reads counts too. */
+    if (!is_alone) {
+        double most_ns = throttle_slowdown(t) * (t->alone.wait_ns / t->alone.downloads +
+                                                 throttle_bodies_ns(t, (double)d->bytes));
+        took_ns = ZC_MIN(took_ns, most_ns);
+        if (t->alone.wait_ns + t->alone.body_ns > t->queued_ns * t->alone.downloads)
+            took_ns = ZC_MIN(t->integral.reads - t->sampled_ns, reads * most_ns);
     }
     t->sampled_ns = t->integral.reads;
-    double wait_ns = (double)(d->first_byte_ns - d->began_ns);
     s->wait_ns = kept * s->wait_ns + wait_ns;
     s->body_ns = kept * s->body_ns + took_ns - wait_ns;
     if (is_alone && (t->lifetime == 0 || --t->lifetime == 0))
@@ -130,14 +134,12 @@ static void throttle_finish(struct fetch_throttle *t, struct throttle_download *
     d->awaited = 0;
     pthread_mutex_lock(&t->lock);
     throttle_count(t, d, -1, now_ns);
-    if (complete && d->prefetch) {
-        if (t->load.reads == 0)
-            t->growth++;
-        else
-            t->lifetime = ZC_MIN(t->lifetime + THROTTLE_LIFETIME, THROTTLE_LIFETIME_MAX);
-    } else if (complete && now_ns > d->began_ns) {
+    if (complete && d->prefetch && t->load.reads == 0)
+        t->growth++;
+    else if (complete && d->prefetch)
+        t->lifetime = ZC_MIN(t->lifetime + THROTTLE_LIFETIME, THROTTLE_LIFETIME_MAX);
+    else if (complete && now_ns > d->began_ns)
         throttle_record(t, d);
-    }
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -162,9 +164,8 @@ bool fetch_throttle_admits(struct fetch_throttle *t)
 {
     pthread_mutex_lock(&t->lock);
     bool full = throttle_link_is_full(t);
-    double first = full ? 0 : throttle_known_capacity(t);
-    bool admits = !(full && t->load.reads > 0) &&
-                  t->load.prefetches < ZC_MAX(first, THROTTLE_LEAST) + t->growth;
+    double limit = ZC_MAX(full ? 0 : throttle_known_capacity(t), THROTTLE_LEAST) + t->growth;
+    bool admits = t->load.prefetches < limit && !(full && t->load.reads > 0);
     pthread_mutex_unlock(&t->lock);
     return admits;
 }

@@ -50,6 +50,7 @@ struct fetch_throttle {
     struct throttle_load load, integral; /* the second is over the time until changed_ns */
     int64_t changed_ns;
     double sampled_ns; /* integral.reads at the last download of a sample */
+    double queued_ns;  /* longer downloads show a queue: a multiple of the shortest wait */
     struct throttle_sample alone, beside;
     unsigned lifetime; /* of `beside`: the downloads that readers may still make alone */
     double growth;     /* of the limit, since the link last counted as full */

@@ -27,15 +27,15 @@ struct model {
     struct fetch_throttle throttle;
     struct download slots[SLOTS];
     unsigned in_flight[2], started;
-    uint64_t bytes[2], random;
+    uint64_t bytes[2], random[2]; /* the readers draw the same files with and without prefetch */
     int64_t now_ns;
 };
 
 /* Returns a factor between 0.25 and 2.5, with a mean of 1. */
-static double model_scatter(struct model *m)
+static double model_scatter(uint64_t *random)
 {
-    m->random = m->random * 6364136223846793005ULL + 1442695040888963407ULL;
-    double uniform = (double)(m->random >> 40) / (double)(1 << 24);
+    *random = *random * 6364136223846793005ULL + 1442695040888963407ULL;
+    double uniform = (double)(*random >> 40) / (double)(1 << 24);
     return 0.25 + 2.25 * uniform * uniform;
 }
 
@@ -44,12 +44,12 @@ static void model_start(struct model *m, const struct path *path, bool prefetch)
     struct download *d = m->slots;
     while (d->active)
         d++;
-    double ms = path->latency_ms * model_scatter(m);
+    double ms = path->latency_ms * model_scatter(&m->random[prefetch]);
     ms += m->started++ < path->readers ? path->setup_ms : 0;
     *d = (struct download){.active = true,
                            .prefetch = prefetch,
                            .first_byte_ns = m->now_ns + (int64_t)(ms * 1e6),
-                           .left = (uint64_t)(FILE_BYTES * model_scatter(m))};
+                           .left = (uint64_t)(FILE_BYTES * model_scatter(&m->random[prefetch]))};
     if (!prefetch && path->large)
         d->left *= 100;
     m->in_flight[prefetch]++;
@@ -98,7 +98,7 @@ static bool fills_its_slots(struct model *m, const struct path *path)
 
 static void model_init(struct model *m, uint64_t seed)
 {
-    *m = (struct model){.random = seed, .now_ns = ZC_NS_PER_S};
+    *m = (struct model){.random = {seed, ~seed}, .now_ns = ZC_NS_PER_S};
     fetch_throttle_init(&m->throttle);
 }
 
@@ -139,6 +139,7 @@ static void run_scenario(const struct scenario *sc, uint64_t seed)
     model_init(&without, seed);
     if (sc->before)
         model_run(&with, sc->before, 5, true);
+    without.random[0] = with.random[0];
     model_run(&with, &sc->path, 20, true);
     model_run(&without, &sc->path, 20, false);
     double alone = (double)without.bytes[0], readers = (double)with.bytes[0];
