@@ -16,10 +16,11 @@
 /* Evidence lasts for so many reads per prefetch that it took, which bounds its cost. */
 #define THROTTLE_LIFETIME 12U
 #define THROTTLE_LIFETIME_MAX 768U
+#define THROTTLE_TRUST 48U /* the first lifetime of doubtful evidence */
 
 void fetch_throttle_init(struct fetch_throttle *t)
 {
-    *t = (struct fetch_throttle){.queued_ns = (double)INT64_MAX};
+    *t = (struct fetch_throttle){.queued_ns = (double)INT64_MAX, .trust = THROTTLE_TRUST};
     pthread_mutex_init(&t->lock, NULL);
 }
 
@@ -40,12 +41,6 @@ static double throttle_slowdown(const struct fetch_throttle *t)
     return ZC_MAX(throttle_in_flight(&t->beside) / throttle_in_flight(&t->alone), 1.0);
 }
 
-/* Returns the time that bodies would take alone. Unlike a wait, it depends on their size. */
-static double throttle_bodies_ns(const struct fetch_throttle *t, double bytes)
-{
-    return bytes * t->alone.body_ns / t->alone.bytes;
-}
-
 static bool throttle_link_is_full(const struct fetch_throttle *t)
 {
     const struct throttle_sample *s = &t->beside;
@@ -53,7 +48,8 @@ static bool throttle_link_is_full(const struct fetch_throttle *t)
         return false;
     /* Load never shortens a wait, but the first downloads include the setup of connections. */
     double waits_ns = ZC_MIN(s->downloads * t->alone.wait_ns / t->alone.downloads, s->wait_ns);
-    double delay = (s->wait_ns + s->body_ns) / (waits_ns + throttle_bodies_ns(t, s->bytes)) - 1;
+    double bodies_ns = s->bytes * t->alone.body_ns / t->alone.bytes;
+    double delay = (s->wait_ns + s->body_ns) / (waits_ns + bodies_ns) - 1;
     double readers = s->load.reads / s->downloads;
     double share = ZC_MAX(THROTTLE_SLOWDOWN, THROTTLE_HICCUP * readers / s->downloads);
     if (t->alone.body_ns > ZC_MIN(t->alone.wait_ns, t->queued_ns * t->alone.downloads))
@@ -64,11 +60,9 @@ static bool throttle_link_is_full(const struct fetch_throttle *t)
 /* Returns how many downloads the link is known to carry while one response is awaited. */
 static double throttle_known_capacity(const struct fetch_throttle *t)
 {
-    if (t->alone.downloads == 0)
-        return 0;
     /* Tiny bodies arrive at once even on a full link, whose queue then looks like latency. */
     double bodies = t->was_full ? 1 : t->alone.wait_ns / (t->alone.body_ns + 1);
-    return throttle_in_flight(&t->alone) * ZC_MAX(bodies, 1.0);
+    return t->alone.downloads > 0 ? throttle_in_flight(&t->alone) * ZC_MAX(bodies, 1.0) : 0;
 }
 
 /* Adds a reader's complete download to its sample. */
@@ -87,20 +81,23 @@ static void throttle_record(struct fetch_throttle *t, const struct throttle_down
     s->load.prefetches = kept * s->load.prefetches + prefetches;
     double wait_ns = (double)(d->first_byte_ns - d->began_ns);
     t->queued_ns = ZC_MIN(t->queued_ns, THROTTLE_QUEUED * wait_ns);
-    /* A longer delay than a full link explains has another cause. Behind a queue, readers may be
-     * stuck in retransmissions, so the time of unfinished reads counts too. */
-    if (!is_alone) {
-        double most_ns = throttle_slowdown(t) * (t->alone.wait_ns / t->alone.downloads +
-                                                 throttle_bodies_ns(t, (double)d->bytes));
-        took_ns = ZC_MIN(took_ns, most_ns);
-        if (t->alone.wait_ns + t->alone.body_ns > t->queued_ns * t->alone.downloads)
-            took_ns = ZC_MIN(t->integral.reads - t->sampled_ns, reads * most_ns);
+    bool queued = t->alone.wait_ns + t->alone.body_ns > t->queued_ns * t->alone.downloads;
+    if (!is_alone) { /* a longer delay than a full link explains has another cause */
+        double most_ns =
+            throttle_slowdown(t) * (t->alone.wait_ns / t->alone.downloads +
+                                    (double)d->bytes * t->alone.body_ns / t->alone.bytes);
+        took_ns = queued ? ZC_MIN(t->integral.reads - t->sampled_ns, reads * most_ns)
+                         : ZC_MIN(took_ns, most_ns);
     }
     t->sampled_ns = t->integral.reads;
     s->wait_ns = kept * s->wait_ns + wait_ns;
     s->body_ns = kept * s->body_ns + took_ns - wait_ns;
-    if (is_alone && (t->lifetime == 0 || --t->lifetime == 0))
+    if (!queued && t->beside.wait_ns > THROTTLE_QUEUED * t->beside.body_ns)
+        t->lifetime = ZC_MIN(t->lifetime, t->trust); /* busy processors look the same */
+    if (is_alone && (t->lifetime == 0 || --t->lifetime == 0)) {
+        t->trust = ZC_MIN(t->trust << throttle_link_is_full(t), THROTTLE_LIFETIME_MAX);
         t->beside = (struct throttle_sample){0};
+    }
     t->was_full |= throttle_link_is_full(t);
     t->growth = throttle_link_is_full(t) ? 0 : t->growth + !is_alone;
 }

@@ -8,7 +8,9 @@
  * that slowdown, and more than one hiccup of the store or the machine could cause. Prefetch then
  * starts only when no reader waits. The samples are compared again after each download, so the
  * pause ends as soon as the readers turn out to be as slow without prefetch, and at the latest when
- * the evidence expires.
+ * the evidence expires. If the readers queue even alone, some may be stuck in retransmissions, so
+ * the time of unfinished reads counts too. If they do not, and bodies arrive at once, busy
+ * processors are as likely a cause. Such evidence expires early, until it has recurred.
  *
  * Prefetch cannot be recalled, so it starts with as many downloads as the link has been seen to
  * carry while one response is awaited. For a distant store, that is no restriction. On a link that
@@ -53,6 +55,7 @@ struct fetch_throttle {
     double queued_ns;  /* longer downloads show a queue: a multiple of the shortest wait */
     struct throttle_sample alone, beside;
     unsigned lifetime; /* of `beside`: the downloads that readers may still make alone */
+    unsigned trust;    /* the lifetime of doubtful evidence */
     double growth;     /* of the limit, since the link last counted as full */
     bool was_full;     /* it has ever done so */
 };
