@@ -228,6 +228,19 @@ static uint64_t span_own_bits(const struct span_miss *m)
     return UINT64_MAX >> (SPAN_BITS - width) << m->row * width;
 }
 
+/* Returns true if all misses are this node's, and have called for the group. Whether another
+ * node will read the files that this prefetch has omitted is still unknown. */
+static bool span_is_decided(const struct span_miss *m, struct vfs_dir *d, uint64_t bits)
+{
+    uint32_t g = m->rows > 1 ? 0 : m->first / GROUP;
+    uint64_t misses = (bits & span_own_bits(m)) >> m->row * (SPAN_BITS / m->rows);
+    pthread_mutex_lock(&d->lock);
+    bool decided =
+        g < d->groups_n && d->groups[g].small.fetched && !(misses & ~(uint64_t)d->groups[g].seen);
+    pthread_mutex_unlock(&d->lock);
+    return decided;
+}
+
 static void span_counted(const struct span_report *r, struct vfs_dir *d, uint32_t index,
                          uint64_t bits)
 {
@@ -238,7 +251,8 @@ static void span_counted(const struct span_report *r, struct vfs_dir *d, uint32_
         return;
     if (m->rows > 1 && span_fetch_siblings(m, d, bits)) {
         change.clear = UINT64_MAX;
-    } else if (v->cfg.tally && span_is_wanted(bits & span_own_bits(m), m->length)) {
+    } else if (v->cfg.tally && span_is_wanted(bits & span_own_bits(m), m->length) &&
+               !span_is_decided(m, d, bits)) {
         span_fetch_entries(v, d, m->rows > 1 ? 0 : m->first, m->length);
         change.clear = span_own_bits(m);
     }
