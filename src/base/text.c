@@ -63,3 +63,17 @@ char *zc_text_format(const char *fmt, ...)
     va_end(ap);
     return n < 0 ? NULL : text;
 }
+
+void zc_text_add_shell_word(struct zc_buf *out, const char *s)
+{
+    static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+                                "/.:_-=,@%+[]";
+    if (!s[strspn(s, plain)]) {
+        zc_buf_adds(out, s);
+        return;
+    }
+    zc_buf_addc(out, '\'');
+    for (; *s; s++)
+        zc_buf_adds(out, *s == '\'' ? "'\\''" : (char[]){*s, 0});
+    zc_buf_addc(out, '\'');
+}

@@ -79,4 +79,8 @@ static inline void zc_text_trim(const char **s, size_t *n)
  * removed too. */
 void zc_text_unquote(const char **s, size_t *n);
 
+struct zc_buf;
+/* Appends a word, quoted for a shell if necessary. */
+void zc_text_add_shell_word(struct zc_buf *out, const char *s);
+
 #endif

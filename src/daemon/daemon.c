@@ -85,14 +85,23 @@ static int daemon_cache(struct zc_daemon *d, struct zc_error *err)
                                           d->opened[0]->plan->src.revision);
     else
         identity = zc_text_format("%s %s", o->cache_name ? "named" : "sources at", name);
-    if (!identity)
+    /* A named cache does not pass between mounts. Nor does that of a mount which starts without
+       sources, because it could not find the cache again. */
+    size_t n_sources = o->cache_name ? 0 : d->cfg->plan->n;
+    zc_autofree const char **sources = calloc(n_sources + 1, sizeof(*sources));
+    if (!identity || !sources)
         return zc_error_set(err, -ENOMEM, "no memory");
+    for (size_t i = 0; i < n_sources; i++)
+        sources[i] = d->opened[i]->identity;
     struct zc_cache_config cache = {
         .dir = d->cfg->cache_dir,
         .identity = identity,
         .legacy_identity = o->cache_name || !zc_plan_is_single(d->cfg->plan)
                                ? NULL
                                : d->opened[0]->legacy_identity,
+        .sources = sources,
+        .n_sources = n_sources,
+        .has_pins = zc_pins_stored_in,
         .size = o->cache_size,
         .memory = o->machine.memory,
         .free_ratio = o->free_space_ratio,
@@ -400,11 +409,15 @@ static void daemon_doubt_kept(struct zc_daemon *d, const struct zc_cache_stats *
     size_t n = idle.n;
     if (idle.bytes <= cache->capacity_bytes / 2)
         return;
+    zc_autobuf struct zc_buf dir = {0};
+    zc_text_add_shell_word(&dir, d->cfg->cache_dir);
     daemon_doubt(words,
                  "the cache has space for %s only, because %zu unused cache%s of earlier mounts "
-                 "take%s %s; 'zcache cache prune --max-age 7d' removes old ones",
+                 "take%s %s; to remove all unused caches, run: zcache cache prune --max-size 0 "
+                 "--cache-dir %s",
                  zc_format_size(cache->capacity_bytes, has, sizeof(has)), n, n == 1 ? "" : "s",
-                 n == 1 ? "s" : "", zc_format_size(idle.bytes, kept, sizeof(kept)));
+                 n == 1 ? "s" : "", zc_format_size(idle.bytes, kept, sizeof(kept)),
+                 dir.failed ? "DIR" : dir.p);
 }
 
 /* Warns if the reserve of free space takes more than half of what the cache could otherwise have. */

@@ -8,6 +8,7 @@
  */
 #include "config/source/suggest_source.h"
 
+#include "base/text.h"
 #include "net/client/text.h"
 
 #include <ctype.h>
@@ -38,21 +39,6 @@ static void pasted_decode(char *out, size_t size, const char *s, size_t n)
 {
     pasted_copy(out, size, s, n);
     out[zc_percent_decode(out, strlen(out))] = 0;
-}
-
-/* Appends a word, quoted for a shell if necessary. */
-static void pasted_quote(struct zc_buf *out, const char *s)
-{
-    static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
-                                "/.:_-=,@%+[]";
-    if (!s[strspn(s, plain)]) {
-        zc_buf_adds(out, s);
-        return;
-    }
-    zc_buf_addc(out, '\'');
-    for (; *s; s++)
-        zc_buf_adds(out, *s == '\'' ? "'\\''" : (char[]){*s, 0});
-    zc_buf_addc(out, '\'');
 }
 
 /* Is the host equal to the domain, or a subdomain of it? A port is ignored. */
@@ -236,14 +222,14 @@ static bool pasted_suggest(const struct pasted *p, struct zc_buf *out)
     bool google = strcmp(p->service, "https://storage.googleapis.com") == 0;
     if (p->service[0] && !google) {
         zc_buf_adds(out, "--endpoint-url ");
-        pasted_quote(out, p->service);
+        zc_text_add_shell_word(out, p->service);
         zc_buf_addc(out, ' ');
     } else if (p->region[0]) {
         zc_buf_addf(out, "--region %s ", p->region);
     }
     snprintf(source, sizeof(source), "%s://%s%s%s", google ? "gs" : "s3",
              p->bucket[0] ? p->bucket : "BUCKET", p->prefix[0] ? "/" : "", p->prefix);
-    pasted_quote(out, source);
+    zc_text_add_shell_word(out, source);
     return true;
 }
 
@@ -264,7 +250,7 @@ static bool pasted_webhdfs(bool tls, const char *address, struct zc_buf *out)
     pasted_decode(directory, sizeof(directory), path, strcspn(path, "?"));
     zc_autobuf struct zc_buf all = {0};
     zc_buf_addf(&all, "%s://%.*s%s", tls ? "swebhdfs" : "webhdfs", (int)host, address, directory);
-    pasted_quote(out, all.p ? all.p : "");
+    zc_text_add_shell_word(out, all.p ? all.p : "");
     return true;
 }
 
@@ -303,7 +289,7 @@ static bool pasted_arn(const char *s, struct zc_buf *out)
         return false;
     if (!rest) {
         zc_buf_adds(out, "s3://");
-        pasted_quote(out, s);
+        zc_text_add_shell_word(out, s);
         return true;
     }
     pasted_path(&p, rest + 6);
@@ -335,7 +321,7 @@ static bool pasted_mistyped_scheme(const char *s, struct zc_buf *out)
                     bare && (slashes != 2 || schemes[i][0] == 'f') ? "/" : "", rest);
         if (schemes[i][0] == 's' && schemes[i][1] == '3' && source_pasted_s3(rest, out))
             return true;
-        pasted_quote(out, all.p ? all.p : "");
+        zc_text_add_shell_word(out, all.p ? all.p : "");
         return true;
     }
     return false;
@@ -384,7 +370,7 @@ static bool pasted_directory(const char *s, struct zc_buf *out)
         zc_buf_addf(&all, "file://%s", real ? real : s);
     else
         return false;
-    pasted_quote(out, all.p ? all.p : "");
+    zc_text_add_shell_word(out, all.p ? all.p : "");
     return true;
 }
 
@@ -394,7 +380,7 @@ static bool pasted_hub(const char *s, struct zc_buf *out)
     if (strncmp(s, "huggingface.co/", 15) != 0 && strncmp(s, "hf.co/", 6) != 0)
         return false;
     zc_buf_adds(out, "https://");
-    pasted_quote(out, s);
+    zc_text_add_shell_word(out, s);
     return true;
 }
 

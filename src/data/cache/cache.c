@@ -56,6 +56,7 @@ static int load_object(void *user, const struct index_object *o)
     }
     s->bytes = cache_charge(o->size, c->shift, complete ? NULL : o->bits);
     c->used += s->bytes;
+    source_sizes_add(&c->source_sizes, o->source, o->source_len, s->bytes);
     s->flags |= l->flags;
     c->unverified += (l->flags & SLOT_UNVERIFIED) != 0;
     r = zc_policy_add(c->policy, n, o->id.id.lo, s->bytes);
@@ -105,12 +106,15 @@ static bool cache_shed(struct zc_cache *c)
 static int cache_load(struct zc_cache *c, enum index_found *found, struct zc_error *err)
 {
     struct index_config icfg = {.dir = c->store->path,
-                                .meta = {.seed = c->seed, .chunk_size = c->chunk_size}};
+                                .meta = {.seed = c->seed, .chunk_size = c->chunk_size},
+                                .drop_listings = store_has_foreign_listings(c->store)};
     int r = index_open(&icfg, &c->index, found, err);
     for (int i = 0; r == -ENOSPC && i < LOAD_TRIES && cache_shed(c); i++)
         r = index_open(&icfg, &c->index, found, err);
     if (r < 0)
         return r;
+    if (icfg.drop_listings)
+        store_listings_dropped(c->store);
     if (*found == INDEX_NEW || *found == INDEX_DAMAGED)
         return 0;
     if (c->store->copied && *found == INDEX_TRUSTED)
@@ -303,6 +307,8 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
         free_space_init(c);
         r = cache_set_floor(c, cfg, &room, err);
     }
+    if (r == 0 && source_sizes_init(&c->source_sizes, cfg) < 0)
+        r = zc_error_set(err, -ENOMEM, "out of memory");
     if (r == 0 && cfg->lock && cfg->state_lost)
         store_remove_seal(c->store);
     if (r == 0)
@@ -324,6 +330,7 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
     pthread_mutex_lock(&c->lock);
     content_schedule(c);
     pthread_mutex_unlock(&c->lock);
+    source_sizes_save(c, false);
     *out = c;
     return 0;
 }
@@ -399,6 +406,9 @@ void zc_cache_close(struct zc_cache *c)
     if (!c)
         return;
     cache_stop_threads(c);
+    if (!c->half_open && !c->guest)
+        source_sizes_save(c, true);
+    free(c->source_sizes.at);
     view_close(c, c->keep && !c->guest);
     health_free(&c->health);
     zc_worker_end(&c->sync.worker);
@@ -446,6 +456,7 @@ void zc_cache_maintain(struct zc_cache *c)
     cache_grow(c);
     if (!c->handed_over)
         store_restore_lock(c->store);
+    source_sizes_save(c, false);
     zc_cache_evict_retired(c, false);
 }
 

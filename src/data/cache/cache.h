@@ -7,6 +7,7 @@
  *     index.mdb           the LMDB index; see data/cache/index.h
  *     blocks.sum          on a cluster node, block checksums; see data/fetch/block_sums.h
  *     pins.*              the state of `zcache pin`; see control/fleet/pins/storage.c
+ *     source.sizes        which sources have data here; see data/cache/source_sizes.h
  *     objects/XX/HEX      one backing file per object version, with each cached chunk at its
  *                         own offset; HEX is the object's ID and XX is its first byte
  *
@@ -44,6 +45,12 @@ struct zc_cache_config {
     /* The identity that an earlier release used for the same sources, or NULL. A cache with that
      * identity is taken over. */
     const char *legacy_identity;
+    /* The identities of the mount's sources, or none if the cache must not pass between mounts. With
+     * `keep` and no cache of its identity, the mount reuses an idle kept cache that has data of
+     * these sources, unless `has_pins` returns true for a descriptor of its directory. */
+    const char *const *sources;
+    size_t n_sources;
+    bool (*has_pins)(int dir);
     /* Hard limit in bytes; 0 = 90% of the free space above the floor, but at least half of the
      * free space below it, which only written data can use. */
     uint64_t size;

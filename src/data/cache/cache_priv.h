@@ -23,6 +23,7 @@
 #include "data/cache/policy.h"
 #include "data/cache/reclaim.h"
 #include "data/cache/redownloads.h"
+#include "data/cache/source_sizes.h"
 #include "data/cache/store.h"
 #include "data/cache/table.h"
 #include "data/cache/view/internal.h"
@@ -143,6 +144,7 @@ struct zc_cache {
     struct content_index content;
     struct cache_view view;
     struct redownloads redownloads;
+    struct source_sizes source_sizes;
     uint64_t capacity, used, evicting; /* evicting: the part of `used` being evicted */
     uint64_t pinned_copies;            /* the sum of zc_cobj.copies */
     /* The next four members account for the charges that no slot shows. Only invariants.c reads

@@ -90,13 +90,17 @@ static int attach_dbs(struct zc_index *x, MDB_txn *txn, const struct attach_args
     if (r == 0 && a->fresh)
         r = index_errno(index_meta_write(txn, x->db.meta, &a->cfg->meta));
     int fits = r < 0 ? r : index_meta_check(txn, x->db.meta, &a->cfg->meta);
-    if (fits == 1)
+    if (fits == 1 && a->cfg->drop_listings)
+        r = index_errno(mdb_drop(txn, x->db.lst, 0));
+    else if (fits == 1)
         r = index_trim_listings(txn, x->db.lst,
                                 a->cfg->listings ? a->cfg->listings : INDEX_LISTINGS_BYTES);
     if (fits == 1 && r == 0)
         r = index_errno(mdb_txn_commit(txn));
     else
         mdb_txn_abort(txn);
+    if (fits == 1 && r == 0 && a->cfg->drop_listings)
+        r = index_errno(mdb_env_sync(x->env, 1));
     return r < 0 ? r : fits;
 }
 

@@ -38,6 +38,7 @@ struct index_config {
     uint64_t map_size;    /* initial size of LMDB's map, which grows when full; 0 = 16 GiB */
     /* All listings are dropped at open if they exceed this many bytes; 0 = 256 MiB. */
     uint64_t listings;
+    bool drop_listings; /* drop them whatever their size, and sync that to disk */
 };
 
 enum index_found {

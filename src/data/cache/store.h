@@ -20,6 +20,7 @@
 #include "data/cache/cache.h"
 #include <limits.h>
 #include <stdatomic.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #define STORE_DIR_NAME_MAX 24
@@ -59,7 +60,17 @@ int store_renew(struct store *s);
 int store_tidy(struct store *s, _Atomic bool *stop);
 /* Empties the trash because the disk is full. Returns true if the trash was not empty. */
 bool store_reclaim(struct store *s);
-bool store_is_dir_name(const char *name);
+/* Returns true if the directory was another mount's, and its index may still have that mount's
+ * listings. Call store_listings_dropped when it durably has none. */
+bool store_has_foreign_listings(const struct store *s);
+void store_listings_dropped(struct store *s);
+/* Returns true for a cache directory name: 16 hex digits, optionally followed by "-2" to "-9". */
+static inline bool store_is_dir_name(const char *s)
+{
+    size_t n = strspn(s, "0123456789abcdef");
+    return n == 16 &&
+           (s[16] == '\0' || (s[16] == '-' && s[17] >= '2' && s[17] <= '9' && s[18] == '\0'));
+}
 /* Removes the index's seal, so that the next owner verifies all files as after a crash. */
 void store_remove_seal(struct store *s);
 

@@ -31,59 +31,6 @@
 #include <sys/file.h>
 
 #define STORE_LEGACY_CHUNK (4 * ZC_MIB) /* assumed if the lock file names no chunk size */
-#define STORE_COMMAND_WAIT_NS (2 * ZC_NS_PER_S)
-
-/* Returns true if `name` in `dir` still refers to the open file or directory. */
-static bool store_is_named(int dir, const char *name, int dir_fd)
-{
-    struct stat a, b;
-    return fstatat(dir, name, &a, AT_SYMLINK_NOFOLLOW) == 0 && fstat(dir_fd, &b) == 0 &&
-           a.st_ino == b.st_ino && a.st_dev == b.st_dev;
-}
-
-/* Returns true if a `zcache staged` command has the instance. It also locks the staging directory,
- * and leaves the text of the last daemon in the lock file. */
-static bool store_is_held_by_command(int dir, const char *name)
-{
-    char staging[STORE_DIR_NAME_MAX + 8];
-    snprintf(staging, sizeof(staging), "%s.staged", name);
-    zc_autoclose int fd = cache_dir_open(dir, staging);
-    return fd >= 0 && flock(fd, LOCK_SH | LOCK_NB) < 0 && errno == EWOULDBLOCK;
-}
-
-/* Like marker_lock, but waits for a daemon that is shutting down, until the directory is unlocked
- * or removed or the deadline passes. It waits only briefly for a command, which may upload for
- * hours. */
-static int store_lock_wait(int dir, const char *name, int dir_fd, int fd, int64_t until)
-{
-    struct marker m;
-    bool waited = false;
-    int64_t command_until = zc_now_ns() + STORE_COMMAND_WAIT_NS;
-    int r;
-    while ((r = marker_lock(dir_fd, fd)) == -EWOULDBLOCK && marker_read(fd, &m) && m.ending) {
-        if (!store_is_named(dir, name, dir_fd))
-            return 0;
-        if (zc_now_ns() >= command_until && store_is_held_by_command(dir, name))
-            break;
-        if (zc_now_ns() >= until) {
-            zc_warn("the daemon of the cache %s has not released it yet", name);
-            break;
-        }
-        if (!waited)
-            zc_info("waiting for the daemon of the cache %s, which is shutting down", name);
-        waited = true;
-        usleep(10 * 1000);
-    }
-    return r == 1 && !store_is_named(dir, name, dir_fd) ? 0 : r;
-}
-
-/* Returns true for a cache directory name: 16 hex digits, optionally followed by "-2" to "-9". */
-bool store_is_dir_name(const char *s)
-{
-    size_t n = strspn(s, "0123456789abcdef");
-    return n == 16 &&
-           (s[16] == '\0' || (s[16] == '-' && s[17] >= '2' && s[17] <= '9' && s[18] == '\0'));
-}
 
 /* Handles a failure to open the cache directory or its lock file. If an entry of the wrong type is
  * in the way, moves it to the trash. Returns 0 if the caller should retry. */
@@ -258,6 +205,8 @@ int store_claim(struct store *s, const struct zc_cache_config *cfg, int64_t unti
             store_take_machineless(s, cfg, cfg->legacy_identity, place, s->name);
         else if (cfg->legacy_identity)
             store_take_legacy(s, cfg, place, s->name, until);
+        if (store_reuse(s, cfg, until))
+            return 0;
         do
             r = store_try(s, cfg, s->name, until);
         while (r == 0);

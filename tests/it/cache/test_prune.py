@@ -4,6 +4,9 @@ space."""
 
 import json
 import os
+import re
+import shlex
+import shutil
 import subprocess
 
 import pytest
@@ -66,7 +69,7 @@ def test_prune_removes_unused_caches_by_age_and_by_size(zc, sources):
 
 @pytest.mark.needs("fuse")
 def test_a_mount_suggests_prune_when_kept_caches_fill_the_disk(zc, work, sources):
-    disk = os.path.join(work, "disk")
+    disk = os.path.join(work, "the user's disk")
     os.makedirs(disk)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=18m", "none", disk], check=True)
     try:
@@ -77,6 +80,10 @@ def test_a_mount_suggests_prune_when_kept_caches_fill_the_disk(zc, work, sources
         words = ["--allow-tmpfs", "--cache-dir", disk, sources[1], point]
         said = zc.ok("mount", *words, env=DEFAULT_FREE_SPACE_RATIO).stderr
         assert "1 unused cache of earlier mounts" in said and "cache prune" in said, said
+        free = shutil.disk_usage(disk).free
+        [advice] = re.findall("run: zcache (.*)", said)
+        zc.ok(*shlex.split(advice))
+        assert shutil.disk_usage(disk).free >= free + (8 << 20)
         zc.ok("umount", point)
     finally:
         subprocess.run(["umount", "-l", disk], check=True)

@@ -28,6 +28,8 @@ struct zc_pins;
 /* Loads the pins from the cache's directory, and protects their data. Call it before anything is
  * downloaded. Returns NULL if memory is exhausted. */
 struct zc_pins *zc_pins_open(struct zc_cache *cache);
+/* Returns true if the cache directory with this descriptor has pins, or if that cannot be told. */
+bool zc_pins_stored_in(int dir);
 /* Starts maintaining the pins. calls->cluster is NULL outside a cluster. */
 void zc_pins_start(struct zc_pins *p, struct zc_vfs *vfs, const struct zc_calls *calls);
 /* Stops for good, and writes nothing more to the cache's directory. The data stays protected. It

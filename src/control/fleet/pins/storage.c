@@ -120,6 +120,16 @@ void pin_storage_load(struct zc_pins *p)
     storage_load_pieces(p);
 }
 
+bool zc_pins_stored_in(int dir)
+{
+    zc_autoclose int fd = openat(dir, RULES_FILE, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0)
+        return errno != ENOENT;
+    json_auto_t *saved = json_loadfd(fd, 0, NULL);
+    json_auto_t *active = saved ? pin_rules_active(json_object_get(saved, "rules")) : NULL;
+    return !active || json_array_size(active) > 0;
+}
+
 /* Releases the pieces that belong to none of the rules. */
 static void storage_release(struct zc_pins *p, const json_t *rules)
 {
