@@ -21,7 +21,8 @@
  * locate and refresh without "cluster". A path begins with the root of its volume in
  * /proc/self/mountinfo. A request has at most 512 KiB. After the status 429 or 503, or a lost
  * connection, try again later. The driver adds "confined": true to its own requests, with which a
- * component "." of a path keeps a tenant's symbolic links inside the directory before it.
+ * component "." of a path keeps a tenant's symbolic links inside the directory before it. A
+ * confined warm request downloads nothing if its files do not fit the cache.
  */
 #ifndef ZCACHE_CONTROL_H
 #define ZCACHE_CONTROL_H

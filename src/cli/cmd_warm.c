@@ -89,6 +89,15 @@ static unsigned warm_columns(void)
     return ioctl(STDERR_FILENO, TIOCGWINSZ, &ws) == 0 && ws.ws_col ? ws.ws_col : 80;
 }
 
+static bool warm_has_volume(const struct zc_path_group *g, const json_t *source)
+{
+    for (size_t i = 0; i < g->n_mounts; i++) {
+        if (zc_json_is(source, "path", g->mounts[i]->root))
+            return true;
+    }
+    return false;
+}
+
 /* What a source of the mount says that does not answer; NULL: all answer. Caller frees. */
 static char *warm_health(const struct zc_path_group *g)
 {
@@ -98,7 +107,7 @@ static char *warm_health(const struct zc_path_group *g)
     json_array_foreach(json_object_get(v, "sources"), i, source)
     {
         /* A pod's status has all its volumes, under the paths that the mount table shows. */
-        if (zc_pod_is_socket(g->socket) && !zc_json_is(source, "path", g->mnt->root))
+        if (zc_pod_is_socket(g->socket) && !warm_has_volume(g, source))
             continue;
         if (zc_json_at(source, "health.error"))
             return strdup(zc_json_text(source, "health.error"));
@@ -123,7 +132,7 @@ static void warm_tell_stall(struct warm_view *w, int64_t now)
         zc_autofree char *health = speaks ? warm_health(&w->groups[i]) : NULL;
         if (health) {
             fprintf(stderr, "%szcache: %s: %s\n", w->terminal ? "\r\033[K" : "",
-                    w->groups[i].mnt->point, health);
+                    w->groups[i].points.p, health);
             w->stall_told = true;
         }
     }
@@ -206,7 +215,7 @@ static bool warm_postponed(struct warm_view *w, size_t i, const struct zc_call *
     if (call->result != -EAGAIN && !starved)
         return false;
     if (!j->postponed)
-        fprintf(stderr, "%szcache: %s: waiting: %s\n", w->terminal ? "\r\033[K" : "", g->mnt->point,
+        fprintf(stderr, "%szcache: %s: waiting: %s\n", w->terminal ? "\r\033[K" : "", g->points.p,
                 call->err.text);
     j->postponed = true;
     j->now = (struct zc_warm_stats){.mark = j->now.mark ? j->now.mark : j->mark};
@@ -221,7 +230,9 @@ static bool warm_round(struct warm_view *w, struct zc_call *calls, struct zc_err
     bool any = false;
     for (size_t i = 0; i < w->n; i++) {
         struct zc_path_group *g = &w->groups[i];
-        calls[i] = g->sent < g->list.len ? warm_call(w->c, g, &w->jobs[i]) : (struct zc_call){0};
+        bool refused = w->jobs[i].now.cache_full && zc_pod_is_socket(g->socket);
+        calls[i] = g->sent < g->list.len && !refused ? warm_call(w->c, g, &w->jobs[i])
+                                                     : (struct zc_call){0};
         any |= calls[i].socket != NULL;
     }
     if (any)
@@ -248,31 +259,34 @@ static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j,
     zc_warm_add(&j->before, &j->now);
     const struct zc_warm_stats *s = &j->before;
     bool in_pod = zc_pod_is_socket(g->socket);
+    /* A request that was refused for its size has counted the earlier ones too. */
+    uint64_t needed_bytes = j->now.listed ? s->needed_bytes : j->now.needed_bytes;
     /* A file's error may be only an errno, and a source's health has the remedy. But that may be
      * about another request or source, so it never replaces the file's error. */
     zc_autofree char *health = s->error[0] ? warm_health(g) : NULL;
     if (s->cache_full)
         zc_cli_fail(
             0,
-            "%s: warming stopped at a full cache: the files need %s, and %s is available%s; "
+            "%s: warming stopped at a full cache: the files need %s%s, and %s is available%s; "
             "warm fewer files, or %s",
-            g->mnt->point, zc_format_size(s->needed_bytes, needed, sizeof(needed)),
+            g->points.p, j->now.listed ? "" : "at least ",
+            zc_format_size(needed_bytes, needed, sizeof(needed)),
             zc_format_size(j->now.available_bytes, available, sizeof(available)),
             cluster ? " on all nodes together" : "",
             in_pod ? "ask an administrator for a larger cache" : "raise --cache-size");
     if (s->error[0])
-        zc_cli_fail(0, "%s: %s", g->mnt->point, s->error);
+        zc_cli_fail(0, "%s: %s", g->points.p, s->error);
     if (health)
-        zc_cli_fail(0, "%s: %s", g->mnt->point, health);
+        zc_cli_fail(0, "%s: %s", g->points.p, health);
     if (s->links.skipped)
-        zc_cli_fail(0, "%s: symbolic links not followed: %s, such as %s%s", g->mnt->point,
+        zc_cli_fail(0, "%s: symbolic links not followed: %s, such as %s%s", g->points.p,
                     zc_format_count(s->links.skipped, n, sizeof(n)), s->links.first_skipped,
                     in_pod ? "; in a pod, an absolute link is followed only as an argument" : "");
     if (s->evicted)
         zc_cli_fail(0,
                     "%s: %s %s evicted before the end, because the cache is too small "
                     "(--cache-size, --free-space-ratio)",
-                    g->mnt->point, zc_format_count(s->evicted, n, sizeof(n)),
+                    g->points.p, zc_format_count(s->evicted, n, sizeof(n)),
                     s->evicted == 1 ? "file was" : "files were");
     return s->error[0] || s->evicted || s->failed ? ZC_EXIT_FAIL : ZC_EXIT_OK;
 }
@@ -310,7 +324,7 @@ static int warm_run(struct zc_cli *c, struct zc_paths *p)
 
 int zc_cmd_warm(struct zc_cli *c)
 {
-    zc_autopaths struct zc_paths p = {.resolves_links = true};
+    zc_autopaths struct zc_paths p = {.resolves_links = true, .by_daemon = true};
     if (c->follow && (c->args.n_pos || c->cluster))
         return zc_cli_usage(c, "--follow takes a LIST, and neither PATHs nor --cluster");
     if (c->follow)

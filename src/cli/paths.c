@@ -14,23 +14,41 @@
 
 #define PATHS_BODY (8 * ZC_MIB)
 
+/* Returns the group for a new mount with this socket, which it takes, or NULL without memory. */
+static struct zc_path_group *paths_group_at(struct zc_paths *p, const struct zc_mnt *m, char *take)
+{
+    zc_autofree char *socket = take;
+    for (size_t i = 0; p->by_daemon && i < p->n; i++) {
+        if (strcmp(p->groups[i].socket, socket) == 0)
+            return &p->groups[i];
+    }
+    if (!zc_resize(p->groups, p->n + 1))
+        return NULL;
+    struct zc_path_group *g = &p->groups[p->n++];
+    *g =
+        (struct zc_path_group){.mnt = m, .socket = zc_steal_ptr(&socket), .list.max = SIZE_MAX / 4};
+    return g;
+}
+
 static struct zc_path_group *paths_group(struct zc_paths *p, const struct zc_mnt *m,
                                          struct zc_error *err)
 {
     for (size_t i = 0; i < p->n; i++) {
-        if (p->groups[i].mnt == m)
-            return &p->groups[i];
+        for (size_t j = 0; j < p->groups[i].n_mounts; j++) {
+            if (p->groups[i].mounts[j] == m)
+                return &p->groups[i];
+        }
     }
     char *socket = zc_target_socket(&p->mnts, m, err);
     if (!socket)
         return NULL;
-    if (!zc_resize(p->groups, p->n + 1)) {
-        free(socket);
+    struct zc_path_group *g = paths_group_at(p, m, socket);
+    if (!g || !zc_resize(g->mounts, g->n_mounts + 1) ||
+        zc_buf_addf(&g->points, "%s%s", g->n_mounts ? ", " : "", m->point) < 0) {
         zc_error_set(err, -ENOMEM, "no memory");
         return NULL;
     }
-    struct zc_path_group *g = &p->groups[p->n++];
-    *g = (struct zc_path_group){.mnt = m, .socket = socket, .list.max = SIZE_MAX / 4};
+    g->mounts[g->n_mounts++] = m;
     return g;
 }
 
@@ -218,6 +236,8 @@ void zc_paths_free(struct zc_paths *p)
 {
     for (size_t i = 0; i < p->n; i++) {
         free(p->groups[i].socket);
+        free(p->groups[i].mounts);
+        zc_buf_free(&p->groups[i].points);
         zc_buf_free(&p->groups[i].list);
         json_decref(p->groups[i].answer);
     }

@@ -7,9 +7,12 @@
 #include "cli/cli.h"
 #include "control/client/mntinfo.h"
 
-/* One mount and the requested paths inside it. */
+/* One mount and the requested paths inside it, or with `by_daemon` all mounts of one socket. */
 struct zc_path_group {
-    const struct zc_mnt *mnt;
+    const struct zc_mnt *mnt;     /* the first of `mounts` */
+    const struct zc_mnt **mounts; /* those in which the paths lie */
+    size_t n_mounts;
+    struct zc_buf points; /* their mount points, for messages */
     char *socket;
     struct zc_buf list; /* one line per path: a JSON string and a comma */
     size_t sent;        /* bytes of `list` already sent in requests */
@@ -23,6 +26,7 @@ struct zc_paths {
     size_t line;         /* number of the list's line that was read last */
     bool lenient;        /* skip paths that are not in any mount */
     bool resolves_links; /* in the arguments that lie in Kubernetes volumes */
+    bool by_daemon;      /* group the volumes of a pod, and bind mounts, by their socket */
     bool keeps_order;    /* record the paths for zc_paths_next */
     struct zc_buf order; /* for each path: the index of its group, its text and a NUL */
 };

@@ -3,6 +3,7 @@
 #include "daemon/cluster.h"
 #include "daemon/ctl_body.h"
 #include "daemon/view/kernel_view.h"
+#include "daemon/control/local_warm.h"
 #include "daemon/control/locate.h"
 #include "daemon/control/refresh.h"
 #include "daemon/status/status.h"
@@ -59,7 +60,7 @@ static json_t *ctl_status(struct zc_daemon *d, const struct zc_ctl_body *req, st
 
 /* A job on this node, or on all. */
 struct ctl_warm {
-    struct zc_warm *own;
+    struct zc_local_warm *own;
     struct zc_cluster_warm *all;
 };
 
@@ -79,7 +80,7 @@ static int ctl_warm_start(struct zc_daemon *d, const struct zc_ctl_body *req, vo
         struct zc_warm_request all = zc_daemon_warm_request(d, req);
         r = zc_cluster_warm_start(&calls, &all, &w->all);
     } else {
-        r = zc_warm_start(d->vfs, req->paths, req->n, req->parallel, NULL, req->mark, &w->own);
+        r = zc_local_warm_start(d, req, &w->own);
     }
     if (r < 0) {
         free(w);
@@ -102,7 +103,7 @@ static json_t *ctl_warm_poll(void *job, int timeout_ms)
     }
     for (;;) {
         int64_t left_ms = (end - zc_now_ns()) / ZC_NS_PER_MS;
-        zc_warm_poll(w->own, left_ms > 0 ? (int)left_ms : 0, &s);
+        zc_local_warm_poll(w->own, left_ms > 0 ? (int)left_ms : 0, &s);
         if (s.finished || left_ms <= 0)
             break;
         usleep((useconds_t)ZC_MIN(left_ms, (int64_t)20) * 1000);
@@ -116,7 +117,7 @@ static void ctl_warm_end(void *job)
     if (w->all)
         zc_cluster_warm_end(w->all);
     else
-        zc_warm_end(w->own);
+        zc_local_warm_end(w->own);
     free(w);
 }
 

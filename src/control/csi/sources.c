@@ -70,7 +70,8 @@ static void warm_report(struct zc_call *call, const char *line, size_t n)
 void csi_source_warm(const char *mountpoint, const char *path, const char *below)
 {
     zc_autofree char *socket = sources_socket(mountpoint);
-    zc_autofree char *body = zc_json_line(json_pack("{s:[s++]}", "paths", path, "/", below));
+    zc_autofree char *body =
+        zc_json_line(json_pack("{s:[s++] s:b}", "paths", path, "/", below, "confined", true));
     if (!socket || !body) {
         zc_warn("%s: cannot start the warm-up: %s", path,
                 body ? "the daemon is not running" : "out of memory");

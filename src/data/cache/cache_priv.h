@@ -56,6 +56,7 @@ struct zc_cobj {
     _Atomic bool unverified; /* the user must verify each chunk before using it */
     bool torn;               /* the file may hold data in chunks that are not recorded */
     bool preserved;          /* see zc_cobj_preserve */
+    bool warming; /* requested during a warm-up, which marks an object only once it is complete */
     _Atomic bool shared;     /* see handover_file_shared */
     _Atomic bool opened;     /* a copy of SLOT_OPENED */
     _Atomic bool prefetched; /* see zc_cobj_claim_prefetch */
@@ -162,10 +163,13 @@ struct zc_cache {
     int64_t sealed_ns; /* SLOT_UNSEEN files changed after this time need verification; 0: none do */
     struct cache_mark {
         uint16_t number;
-        bool own; /* see zc_cache_mark_own */
+        bool own;          /* see zc_cache_mark_own */
+        unsigned warm_ups; /* running ones with this mark; see warming.h */
         uint64_t gone, displaced;
     } marks[CACHE_MARKS]; /* at number % CACHE_MARKS */
     uint16_t mark_last;
+    unsigned warm_ups;      /* running ones with any mark */
+    uint64_t warm_joins;    /* see zc_cobj_join_warming */
     struct zc_list retired; /* queue of retired objects; see retire.c */
     /* The free bytes and inodes of the file system above their floors. Both are
      * estimates, carried forward from the last statvfs. */
@@ -384,6 +388,10 @@ bool free_space_preallocates(const struct zc_cache *c, uint64_t size);
 void free_space_remove_fence(const struct zc_cache *c, const struct zc_cache_file *f);
 
 /* mark.c */
+/* Returns NULL if the number is invalid or has expired. Called with the lock held. */
+struct cache_mark *mark_find(struct zc_cache *c, unsigned number);
+/* Returns true if the object has the mark of a running warm-up. Called with the lock held. */
+bool mark_is_warming(const struct zc_cache *c, struct zc_objid id);
 /* Counts an object that leaves the cache against its mark. Called with the lock held. */
 void mark_gone(struct zc_cache *c, const struct slot *s);
 /* Notes that an object is about to leave for lack of space. Called with the lock held. */

@@ -9,7 +9,7 @@
 #include "data/cache/cache_priv.h"
 #include "data/cache/pieces.h"
 
-static struct cache_mark *mark_find(struct zc_cache *c, unsigned number)
+struct cache_mark *mark_find(struct zc_cache *c, unsigned number)
 {
     struct cache_mark *m = &c->marks[number % CACHE_MARKS];
     return number && m->number == number ? m : NULL;
@@ -35,16 +35,12 @@ void zc_cache_mark_own(struct zc_cache *c, unsigned number)
     pthread_mutex_unlock(&c->lock);
 }
 
-bool zc_cache_mark(struct zc_cache *c, struct zc_objid id, unsigned number)
+bool mark_is_warming(const struct zc_cache *c, struct zc_objid id)
 {
-    pthread_mutex_lock(&c->lock);
-    uint32_t n = table_find(&c->table, id);
-    struct slot *s = n == SLOT_NONE ? NULL : table_slot(&c->table, n);
-    bool there = s && !(s->flags & SLOT_DYING);
-    if (there)
-        s->mark = (uint16_t)number;
-    pthread_mutex_unlock(&c->lock);
-    return there;
+    uint32_t n = c->warm_ups ? table_find(&c->table, id) : SLOT_NONE;
+    unsigned number = n == SLOT_NONE ? 0 : table_slot(&c->table, n)->mark;
+    const struct cache_mark *m = &c->marks[number % CACHE_MARKS];
+    return number && m->number == number && m->warm_ups;
 }
 
 int64_t zc_cache_marked_gone(struct zc_cache *c, unsigned number)

@@ -67,5 +67,6 @@ cache_lib = static_library('zc_cache',
   'view/links.c',
   'view/open.c',
   'view/tree.c',
+  'warming.c',
   include_directories: inc, dependencies: [base_dep, crypto_dep, lmdb_dep, math_dep])
 cache_dep = declare_dependency(link_with: cache_lib, dependencies: [base_dep, crypto_dep, lmdb_dep, math_dep])

@@ -154,6 +154,7 @@ void zc_cobj_missed(struct zc_cache *c, struct zc_cobj *o, uint64_t bytes)
 void zc_cobj_insist(struct zc_cache *c, struct zc_cobj *o)
 {
     pthread_mutex_lock(&c->lock);
+    o->warming = c->warm_ups > 0;
     if (o->slot != SLOT_NONE)
         zc_policy_insist(c->policy, o->slot);
     pthread_mutex_unlock(&c->lock);

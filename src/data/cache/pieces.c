@@ -24,7 +24,7 @@
 
 static bool pieces_is_spare(const struct zc_cache *c, struct zc_objid id, uint64_t off)
 {
-    return !retain_has(c, id, off) && c->spare(c->spare_user, id, off);
+    return !retain_has(c, id, off) && !mark_is_warming(c, id) && c->spare(c->spare_user, id, off);
 }
 
 uint64_t pieces_own(const struct zc_cache *c, struct zc_objid id, uint64_t size)
@@ -46,7 +46,8 @@ bool pieces_is_copy(const struct zc_cache *c, const struct zc_cobj *o, uint32_t 
 {
     zc_assert_locked(&c->lock);
     uint64_t step = zc_cache_piece_size(c);
-    return c->spare && pieces_is_spare(c, o->id, ((uint64_t)chunk << c->shift) / step * step);
+    return c->spare && !o->warming &&
+           pieces_is_spare(c, o->id, ((uint64_t)chunk << c->shift) / step * step);
 }
 
 /* ------------------------------------------------------------------ files that are in use */
@@ -215,8 +216,12 @@ static void cut_done(struct zc_cache *c, struct cut *cut)
     zc_stat_count(&c->stats.evicted_bytes, freed);
     budget_give(c, freed);
     zc_policy_resize(c->policy, cut->v.slot, s->bytes);
+    bool warming = mark_is_warming(c, s->id);
     if (cut->chunks)
         mark_cut(c, s, cut->own);
+    if (warming &&
+        c->spare) /* the end of the warm-up finds only objects that still have its mark */
+        zc_policy_set_own(c->policy, cut->v.slot, pieces_own(c, s->id, s->size));
 }
 
 int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)

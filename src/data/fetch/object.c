@@ -7,6 +7,7 @@
  * else waits for that flight.
  */
 #include "data/fetch/internal.h"
+#include "data/cache/warming.h"
 
 #include "base/thread.h"
 
@@ -316,6 +317,7 @@ int zc_object_open_for(struct zc_fetch *f, struct zc_fetch_src *src, const char 
     struct zc_objid id = zc_fetch_objid(src, path, version, size);
     uint32_t *left = &f->left[object_bucket(id)], was = 0;
     struct fetch_object *o, *fresh = NULL;
+    bool joined = false;
     int r;
 
     pthread_mutex_lock(&f->lock);
@@ -335,6 +337,7 @@ int zc_object_open_for(struct zc_fetch *f, struct zc_fetch_src *src, const char 
         }
         if (o) {
             r = object_join(o, src, why, out);
+            joined = r == 0;
             break;
         }
         if (fresh && was == *left) {
@@ -363,6 +366,9 @@ int zc_object_open_for(struct zc_fetch *f, struct zc_fetch_src *src, const char 
     pthread_mutex_unlock(&f->lock);
     if (fresh)
         object_destroy(fresh); /* another thread was first */
+    if (joined && why == ZC_FOR_WARM && o->cobj && !atomic_load(&o->complete) &&
+        zc_cobj_join_warming(f->cache, o->cobj) && o->uses_memory)
+        fetch_store_object(o);
     if (r == 0 && (why == ZC_FOR_WARM || why == ZC_FOR_BACKGROUND))
         (*out)->shared->needs_disk = true;
     if (r == 0)

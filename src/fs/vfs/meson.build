@@ -1,5 +1,6 @@
 vfs_lib = static_library('zc_vfs',
   'vfs.c',
+  'warm_size.c',
   'view/anchors.c',
   'view/copiers.c',
   'view/damage.c',

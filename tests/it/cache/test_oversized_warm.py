@@ -2,6 +2,7 @@
 """`zcache warm` stops downloading when its files do not fit the cache, and for no other eviction."""
 
 import concurrent.futures
+import json
 import threading
 from pathlib import Path
 
@@ -127,3 +128,65 @@ def test_the_removal_of_its_source_is_not_blamed_on_the_store(zc, paused_store):
         finally:
             paused_store.resume.set()
     assert "its source was removed" in job.result().stderr
+
+
+@pytest.mark.parametrize("replicate", ["local", "owner-only"])
+@pytest.mark.parametrize("size", [MIB // 4, pytest.param(5 * MIB, marks=pytest.mark.nightly)])
+def test_copies_that_fit_a_full_cache_do_not_evict_each_other(zc, replicate, size):
+    """Both nodes have filled their caches with their own data."""
+    with Store(size, 2 * CACHE) as store:
+        names, nodes = sorted(store.objects), Nodes(zc)
+        options = "s3://data", "--no-dedup", "--abandon-after", "1h"
+        node = nodes.start(1, *options, "--replicate", replicate, server=store, size=str(CACHE))
+        other = nodes.start(2, *options, server=store, size=str(CACHE))
+        Nodes.meet(node, other)
+        old = {f"old/{i}": Pattern(MIB // 4) for i in range(200)}
+        for name, data in old.items():
+            store.put(name, data)
+        zc.ok("refresh", "--cluster", node)
+        zc.run("warm", "--cluster", node.join("old"))
+        cache = node.status()["cache"]
+        assert cache["used_bytes"] - cache["spare_bytes"] > CACHE * 0.8
+        wanted = names[:10 * MIB // size]
+        node.warm(*wanted)
+        rows = json.loads(zc.ok("status", "--cached", "--json", *map(node.join, wanted)).stdout)["paths"]
+        assert all(row["cached_percent"] == 100 for row in rows)
+        if len(wanted) > 30:  # the other node owns some of so many files
+            wait_for(lambda: node.status()["cache"]["spare_bytes"] > MIB, message="the files do not become copies")
+
+
+def read_and_keep_open(path):
+    file = open(path, "rb")  # noqa: SIM115
+    file.read()
+    return file
+
+
+def test_a_file_is_warmed_although_a_reader_is_downloading_it_past_a_full_cache(zc):
+    arrived, released = threading.Event(), threading.Event()
+
+    class Holding(Store):
+        def answer(self, request):
+            if request.key == "new":
+                arrived.set()
+                released.wait(120)
+            return super().answer(request)
+
+    with Holding(4 * MIB, CACHE) as store, concurrent.futures.ThreadPoolExecutor() as pool:
+        store.put("new", Pattern(4 * MIB))
+        store.put("next", Pattern(1))
+        mount = store.mount(zc, "--prefetch", "off")
+        for name in ["0000", "0001", "0002"] * 2:
+            mount.read(name)
+        # The only newcomer cannot be evicted while it is open.
+        with open(mount.join("0003"), "rb") as held:
+            held.read()
+            try:
+                reader = pool.submit(read_and_keep_open, mount.join("new"))
+                assert arrived.wait(60)
+                job = pool.submit(mount.warm, "new", "next")
+                wait_for(lambda: store.count(key="next"))  # files start in order
+            finally:
+                released.set()
+            with reader.result():
+                job.result()
+        assert "(100.0%)" in zc.ok("status", "--cached", mount.join("new")).stdout

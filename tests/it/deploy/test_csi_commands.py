@@ -279,19 +279,19 @@ def test_a_warm_up_survives_a_replacement(cluster, replaced):
 @pytest.mark.parametrize("cluster", [("--cache-size", "64MiB")], indirect=True)
 @pytest.mark.parametrize("replaced", ["driver", "daemon"])
 def test_a_list_that_does_not_fit_fails_despite_a_replacement(cluster, replaced):
-    for i in range(20):
-        cluster.put(f"ours/large/{i // 10}/{i}", os.urandom(4 << 20))
+    put_halves(cluster)
     pod = cluster.pod("warm")
     cluster.flowing.clear()
     held = []
 
-    def hold_second_half(request):
-        if "/large/1/" in request.key:
+    def hold_between_the_halves(request):
+        if request.key == "ours/train/1":
             held.append(request.key)
             cluster.flowing.wait(120)
-    cluster.proxy.filter = hold_second_half
-    # The filler puts each half into its own request.
-    warm = cluster.start(pod, "sh", "-c", "(echo /mnt/data/large/0; yes /mnt/data/train/0 | head -n 15000; "
+    cluster.proxy.filter = hold_between_the_halves
+    # The filler puts each half, and the file between them, into its own request.
+    filler = "yes /mnt/data/train/0 | head -n 15000"
+    warm = cluster.start(pod, "sh", "-c", f"(echo /mnt/data/large/0; {filler}; echo /mnt/data/train/1; {filler}; "
                                           "echo /mnt/data/large/1) | zcache warm -f -")
     wait_for(lambda: held)
     if replaced == "driver":
@@ -301,6 +301,47 @@ def test_a_list_that_does_not_fit_fails_despite_a_replacement(cluster, replaced)
         cluster.node.zc.ok("upgrade", "--program", successor(cluster.node.zc), cluster.node.point)
     cluster.flowing.set()
     assert warm.wait(120) == 1 and re.search("evicted|full cache", warm.stdout.read())
+
+
+def put_halves(cluster):
+    """Each half fits the node's cache, but not both."""
+    for i in range(20):
+        cluster.put(f"ours/large/{i // 10}/{i}", os.urandom(4 << 20))
+
+
+# Warm-ups of both halves, and the first half's downloads that come before the refusal.
+OVERSIZED = {
+    "one directory": ("zcache warm /mnt/all/large", 0),
+    "two directories": ("zcache warm /mnt/all/large/0 /mnt/all/large/1", 0),
+    "two volumes": ("zcache warm /mnt/first /mnt/second", 0),
+    "list of files": ("find /mnt/first /mnt/second -type f | zcache warm -f -", 0),
+    "several requests": ("(echo /mnt/first; yes /mnt/first/0 | head -n 20000; echo /mnt/second) | zcache warm -f -", 10),
+}
+
+
+@pytest.mark.parametrize("cluster", [("--cache-size", "64MiB")], indirect=True)
+def test_a_warm_up_that_cannot_fit_leaves_other_tenants_data(cluster):
+    put_halves(cluster)
+    other = cluster.pod("other", "theirs", "other")
+    other.run("zcache", "warm", "/mnt/data")
+    volumes = {"all": "ours", "first": "ours/large/0", "second": "ours/large/1"}
+    pod = cluster.container(cluster.control("warm"),
+                            **{name: cluster.volume("warm", prefix).target for name, prefix in volumes.items()})
+    for case, (command, files) in OVERSIZED.items():
+        cluster.downloads.clear()
+        said = pod.run("sh", "-c", command, status=1)
+        assert re.search(r"full cache: the files need at least 6\d\.\d MiB", said), case
+        assert len(set(cluster.downloads)) == files, case
+    assert "(100.0%)" in other.run("zcache", "status", "--cached", "/mnt/data")
+    pod.run("zcache", "warm", "/mnt/second", "/mnt/second", "/mnt/second/10")  # repeated files count once
+
+
+@pytest.mark.parametrize("cluster", [("--cache-size", "64MiB")], indirect=True)
+def test_the_attribute_warm_downloads_nothing_of_a_volume_that_cannot_fit(cluster):
+    put_halves(cluster)
+    cluster.volume("warm", attributes={"warm": "large"})
+    wait_for(lambda: "do not fit the cache" in cluster.node.zc.log_tail())
+    assert not cluster.downloads
 
 
 def successor(zc):

@@ -8,6 +8,7 @@
  */
 #include "data/fetch/internal.h"
 
+#include <semaphore.h>
 #include <unistd.h>
 
 #define QUEUE_SHARE 8 /* of the memory pool */
@@ -77,6 +78,36 @@ void fetch_store_from_memory(struct fetch_chunk *ch)
     ch->mem_pins--;
     pthread_mutex_unlock(&o->lock);
     fetch_mem_run_waiters(o->fetch);
+}
+
+struct object_store {
+    struct zc_job job;
+    struct fetch_object *o;
+    sem_t done;
+};
+
+static void object_store_run(struct zc_job *job, bool ending)
+{
+    struct object_store *s = zc_container_of(job, struct object_store, job);
+    struct fetch_object *o = s->o;
+    for (uint32_t c = 0; c < o->nchunks && !ending; c++) {
+        pthread_mutex_lock(&o->lock);
+        struct fetch_chunk *ch = o->pages && o->pages[c / FETCH_PAGE] ? fetch_chunk(o, c) : NULL;
+        bool in_memory = ch && ch->present & ~ch->stored;
+        pthread_mutex_unlock(&o->lock);
+        if (in_memory)
+            fetch_store_from_memory(ch);
+    }
+    sem_post(&s->done);
+}
+
+void fetch_store_object(struct fetch_object *o)
+{
+    struct object_store s = {.job.run = object_store_run, .o = o};
+    sem_init(&s.done, 0, 0);
+    if (zc_worker_post(&o->fetch->writer, &s.job, 0))
+        TEMP_FAILURE_RETRY(sem_wait(&s.done));
+    sem_destroy(&s.done);
 }
 
 static void behind_run(struct zc_job *job, bool ending)

@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The tree walk that adds up the size of a warm-up. The warm job cannot do that itself, because it
+ * lists only a little ahead of its downloads. */
+#include "fs/vfs/warm_size.h"
+
+#include "data/cache/pins/retain.h"
+#include "data/cache/warming.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/prefetch/walk.h"
+
+#include <errno.h>
+#include <search.h>
+
+#define SIZE_BLOCK 4096 /* the cache rounds each file up to this */
+
+struct size_walk {
+    struct zc_vfs *v;
+    struct zc_warm_size *size;
+    bool may_repeat; /* one walk visits each file once, but several paths may overlap */
+    void *seen;      /* a tree of tsearch(3), whose keys are bits of object IDs */
+    bool missing;    /* a file is not cached */
+};
+
+static int size_compare(const void *a, const void *b)
+{
+    return ((uintptr_t)a > (uintptr_t)b) - ((uintptr_t)a < (uintptr_t)b);
+}
+
+static void size_keep_key(void *key)
+{
+}
+
+/* Returns 1 at the first call for an object, and then 0; or -ENOMEM. */
+static int size_is_new(struct size_walk *w, struct zc_objid id)
+{
+    const void *key = (const void *)(uintptr_t)id.id.lo; /* NOLINT(performance-no-int-to-ptr) */
+    if (tfind(key, &w->seen, size_compare))
+        return 0;
+    return tsearch(key, &w->seen, size_compare) ? 1 : -ENOMEM;
+}
+
+static int size_dir(void *user, struct vfs_dir *d)
+{
+    const struct size_walk *w = user;
+    return w->size->cancelled || atomic_load(&w->v->ending) ? -ECANCELED : 0;
+}
+
+static int size_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t bytes)
+{
+    struct size_walk *w = user;
+    struct zc_cache *cache = w->v->cache;
+    struct zc_objid id;
+    int r = size_dir(w, d);
+    if (r < 0 || vfs_entry_objid(w->v, d, index, &id) < 0) /* staged, or removed meanwhile */
+        return r;
+    r = w->may_repeat ? size_is_new(w, id) : 1;
+    if (r <= 0)
+        return r;
+    w->size->files++;
+    w->size->bytes += bytes;
+    if (!bytes || zc_cache_retains_some(cache, id) || zc_cache_is_marked(cache, id, w->size->mark))
+        return 0;
+    w->size->needed += (bytes + SIZE_BLOCK - 1) / SIZE_BLOCK * SIZE_BLOCK;
+    w->missing = w->missing || !zc_cache_has(cache, id); /* equal files may share their space */
+    return w->missing && w->size->needed > zc_cache_usable_bytes(cache) ? -ENOSPC : 0;
+}
+
+static void size_failed(void *user, const char *path, int err)
+{
+}
+
+int zc_warm_size_check(struct zc_vfs *v, const char *const *paths, size_t n,
+                       struct zc_warm_size *size)
+{
+    static const struct vfs_walk_ops ops = {
+        .dir = size_dir, .file = size_file, .failed = size_failed, .follows = true};
+    struct size_walk w = {.v = v, .size = size, .may_repeat = n > 1};
+    int r = 0;
+    for (size_t i = 0; i < n && r == 0; i++)
+        r = size->cancelled ? -ECANCELED : vfs_walk(v, paths[i], &ops, &w);
+    tdestroy(w.seen, size_keep_key);
+    return r;
+}
