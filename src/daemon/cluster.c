@@ -25,6 +25,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#define CLUSTER_DEPARTURE_NS (5 * ZC_NS_PER_S)
 #define CLUSTER_OWNER_ONLY 20               /* one part in so many of the cache for copies */
 #define CLUSTER_WAIT_NS (300 * ZC_NS_PER_S) /* for --wait-nodes */
 #define CLUSTER_LISTING_SHARE 4 /* shared listings get this fraction of --metadata-memory */
@@ -374,6 +375,16 @@ void zc_daemon_cluster_drained(struct zc_daemon *d)
     if (d->leave)
         zc_leave_stop(d->leave);
     pthread_mutex_unlock(&d->lock);
+}
+
+void zc_daemon_cluster_depart(struct zc_daemon *d)
+{
+    struct zc_stage_stats stage = {0};
+    if (d->peer && d->stage)
+        zc_stage_get_stats(d->stage, &stage);
+    /* Saves need the uplink, and perhaps all of a scheduler's grace period. */
+    bool saves = stage.unsent > stage.quarantined;
+    zc_peer_depart(d->peer, saves ? 0 : ZC_MIN(d->cfg->plan->o.drain_time, CLUSTER_DEPARTURE_NS));
 }
 
 void zc_daemon_cluster_quit(struct zc_daemon *d)

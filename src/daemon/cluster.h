@@ -22,6 +22,9 @@ bool zc_daemon_cluster_drain(struct zc_daemon *d);
 bool zc_daemon_cluster_left(struct zc_daemon *d);
 /* Ends the drain: the other nodes stop fetching this node's data. */
 void zc_daemon_cluster_drained(struct zc_daemon *d);
+/* Blocks for a few seconds at most, while idle owners pull the pieces that this node holds. Call it
+ * before zc_frontend_exit, which ends all transfers. */
+void zc_daemon_cluster_depart(struct zc_daemon *d);
 /* Leaves the cluster permanently and closes the cluster ports, while the mount keeps running. It
  * blocks. */
 void zc_daemon_cluster_quit(struct zc_daemon *d);

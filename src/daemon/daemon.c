@@ -272,6 +272,7 @@ static void daemon_teardown(struct zc_daemon *d)
     if (zc_daemon_report_losses(d, NULL, d->losses.code, &d->losses) < 0 && d->ctl)
         zc_ctl_leave_note(d->ctl, d->losses.text);
     zc_locks_stop(d->locks); /* after the uploads that the locks protect */
+    zc_daemon_cluster_depart(d);
     zc_supervisor_send_counters(d);
     if (d->ctl)
         zc_ctl_stop(d->ctl);

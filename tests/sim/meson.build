@@ -30,10 +30,10 @@ sim_placement_args = []
 foreach name : ['clock_gettime', 'zc_fetch_src_find', 'zc_object_open_background', 'zc_object_close_background',
   'zc_object_is_known', 'zc_object_chunk_size', 'zc_object_recorded_bytes', 'zc_object_pin', 'zc_object_unpin',
   'zc_cache_get_listing', 'zc_cache_put_listing', 'zc_cache_resident_bytes', 'zc_worker_post',
-  'zc_fetch_version_proof']
+  'zc_fetch_version_proof', 'zc_fetch_settle', 'zc_cache_has']
   sim_placement_args += '-D@0@=sim_@0@'.format(name)
 endforeach
-foreach name : ['placement/placement', 'reuse/reuse', 'reuse/reuse_layer', 'reuse/reuse_lookup', 'reuse/reuse_read',
+foreach name : ['placement/departure', 'placement/placement', 'reuse/reuse', 'reuse/reuse_layer', 'reuse/reuse_lookup', 'reuse/reuse_read',
   'reuse/reuse_table']
   sim_peer_sources += files('../../src/cluster/peer' / name + '.c')
 endforeach
@@ -43,6 +43,9 @@ sim_placement = executable('sim_placement', 'placement/main.c', 'placement/cache
 # `scripts/test full` runs 256 nodes and 1.3 million files.
 test('sim-placement', sim_placement, suite: 'sim', timeout: 300,
   args: get_option('b_sanitize') == 'none' ? ['16', '10000'] : ['8', '2000', 'lossy'])
+if get_option('b_sanitize') == 'none'
+  test('sim-placement-many-files', sim_placement, suite: 'sim', timeout: 300, args: ['8', '280000', 'two-owners'])
+endif
 
 sim_order = executable('sim_order', 'order_main.c', 'order_sim.c',
   files('../../src/backend/layers/confirm.c', '../../src/backend/layers/layer.c', '../../src/backend/backend.c'),

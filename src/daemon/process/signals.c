@@ -129,8 +129,10 @@ static int signals_wait(struct zc_daemon *d, const sigset_t *set, siginfo_t *inf
 static void signals_exit(struct zc_daemon *d)
 {
     pthread_mutex_lock(&d->exiting);
-    if (d->serving)
+    if (d->serving) {
+        zc_daemon_cluster_depart(d);
         zc_frontend_exit(d);
+    }
     pthread_mutex_unlock(&d->exiting);
 }
 

@@ -2,13 +2,17 @@
 """Tests that a cluster keeps what it has cached when nodes restart, join or leave, and when other data passes by."""
 
 import os
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from servers.oddstore import OddStore, Pattern
 from support import training
+from support.idle_clock import no_timer_of
 from support.loopback import Nodes
 from support.training import peer_total
-from support.zcache import settle
+from support.zcache import settle, wait_for
 
 pytestmark = pytest.mark.usefixtures("idle_clock")
 
@@ -76,6 +80,64 @@ def test_owners_pull_their_pieces_from_peers_after_an_epoch(cluster):
     assert peer_total(cluster.nodes, "holder_records") == 0
     cluster.restart()
     assert cluster.epoch() <= 0.02
+
+
+def unmount(node):
+    assert node.umount().returncode == 0
+
+
+def interrupt(node):
+    """Ends the daemon as `zcache run` does."""
+    os.kill(node.pid, signal.SIGINT)
+    node.ended()
+
+
+@pytest.mark.parametrize(("ranks", "end"), [pytest.param(1, interrupt, marks=pytest.mark.in_gate), (1, unmount),
+                                            (3, interrupt), (3, unmount)])
+def test_a_short_job_leaves_its_data_on_the_cache_node(cluster, ranks, end):
+    """The ranks own about a hundredth of the data. They end right after their last read."""
+    cluster.grow(1, size="4GiB")
+    cluster.grow(ranks, size="16MiB")
+    cache_node, *job = cluster.nodes
+    assert cluster.epoch(job) >= 1
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(end, job))
+    Nodes.meet(cache_node)
+    assert cluster.epoch([cache_node]) <= 0.1
+
+
+def test_owners_pull_while_a_lone_reader_is_still_downloading(cluster):
+    released, answer = threading.Event(), cluster.store.answer
+
+    def hold_last_file(request):
+        if request.key == "last":
+            released.wait(300)
+        return answer(request)
+
+    cluster.store.put("last", b"last")
+    cluster.store.answer = hold_last_file
+    cluster.grow(3, "--read-timeout", "1h")
+    scanner, *others = cluster.nodes
+    with ThreadPoolExecutor() as pool:
+        try:
+            last = pool.submit(scanner.read, "last")
+            cluster.epoch([scanner])
+            wait_for(lambda: peer_total(others, "holder_records") <= 1, message="the data stays with the reader")
+            assert not last.done() and peer_total(others, "pulled_bytes") > len(TRAIN) * SIZE / 3
+        finally:
+            released.set()
+
+
+def test_a_silent_owner_delays_an_unmount_only_briefly(cluster):
+    cluster.grow(2)
+    owner, reader = cluster.nodes
+    cluster.epoch([reader])
+    os.kill(owner.pid, signal.SIGSTOP)
+    try:
+        with no_timer_of(5):
+            assert reader.umount().returncode == 0
+    finally:
+        os.kill(owner.pid, signal.SIGCONT)
 
 
 @pytest.mark.parametrize("event", [Cluster.meet, Cluster.restart, Cluster.upgrade],

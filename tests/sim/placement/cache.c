@@ -97,6 +97,11 @@ void sim_cache_add(struct zc_cache *c, struct zc_objid id)
     zc_policy_resize(c->policy, slot, SIM_FILE_SIZE);
 }
 
+bool zc_cache_has(struct zc_cache *c, struct zc_objid id)
+{
+    return *cache_link(c, id) != 0;
+}
+
 bool zc_cache_holding(struct zc_cache *c, struct zc_holding *h)
 {
     h->units = *cache_link(c, h->object) != 0;

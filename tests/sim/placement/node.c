@@ -149,6 +149,10 @@ void zc_object_close_background(struct zc_object *o)
     free(o);
 }
 
+void zc_fetch_settle(struct zc_fetch *f)
+{
+}
+
 void zc_object_pull(struct zc_object *o, uint64_t off, uint64_t len)
 {
     if (!is_lost())
@@ -173,8 +177,11 @@ static int serve(struct sim_node *n, const struct peer_request *r, struct peer_a
     struct zc_objid id = {a->object};
     if (r->reach != ZC_REACH_PRESENT)
         n->peer.directory.asked_ns = sim.now_ns;
-    if (sim_cache_use(&n->cache, id))
+    if (sim_cache_use(&n->cache, id)) {
+        if (!r->pull)
+            n->peer.directory.sent_ns = sim.now_ns;
         return 0;
+    }
     if (r->reach != ZC_REACH_IN_FLIGHT &&
         peer_placement_refer(&n->peer, r, id, a->answer.refers[0])) {
         a->answer.n_refers = 1;

@@ -11,6 +11,7 @@
 #define WAYS 8U
 #define FIRST 4096U
 #define HINTS_MAX 65536U /* only records make the table grow beyond this size */
+#define EACH_BATCH 256U  /* divides every size of the table */
 #define SOON_S 10U
 #define STALE_S 3600U
 
@@ -251,6 +252,26 @@ void peer_holders_remove(struct peer_holders *h, uint64_t key)
     if (e)
         holders_set_kind(h, e, PEER_REQUESTER);
     pthread_mutex_unlock(&h->lock);
+}
+
+bool peer_holders_each(struct peer_holders *h, const uint8_t node[ZC_NODE_ID],
+                       bool (*fn)(void *user, const struct peer_holder *record), void *user)
+{
+    struct peer_holder batch[EACH_BATCH];
+    for (uint32_t first = 0; h->records; first += EACH_BATCH) {
+        pthread_mutex_lock(&h->lock);
+        bool more = first < h->cap;
+        if (more)
+            memcpy(batch, h->of + first, sizeof(batch));
+        pthread_mutex_unlock(&h->lock);
+        if (!more)
+            break;
+        for (const struct peer_holder *e = batch; e < batch + EACH_BATCH; e++) {
+            if (e->kind == PEER_RECORD && memcmp(e->node, node, ZC_NODE_ID) == 0 && fn(user, e))
+                return true;
+        }
+    }
+    return false;
 }
 
 void peer_holders_demote(struct peer_holders *h, struct zc_cluster *c)

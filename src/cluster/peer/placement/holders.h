@@ -60,6 +60,10 @@ bool peer_holders_was_offered(struct peer_holders *h, uint64_t key);
 bool peer_holders_set_queued(struct peer_holders *h, uint64_t key, bool queued);
 /* Removes the piece's holder if it is `node`, and returns true in that case. */
 bool peer_holders_release(struct peer_holders *h, uint64_t key, const uint8_t node[ZC_NODE_ID]);
+/* Calls fn, without the lock, for each record that names this holder, until it returns true. Returns
+ * true in that case. Records that are added or moved meanwhile may be missed. */
+bool peer_holders_each(struct peer_holders *h, const uint8_t node[ZC_NODE_ID],
+                       bool (*fn)(void *user, const struct peer_holder *record), void *user);
 /* Turns the records of pieces that this node neither owns nor holds into hints. */
 void peer_holders_demote(struct peer_holders *h, struct zc_cluster *c);
 /* Makes `node` the holder if the piece has none, or has the holder `expected`, which may be NULL.

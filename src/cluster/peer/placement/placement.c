@@ -74,6 +74,11 @@ uint64_t peer_placement_pending(struct zc_peer *p)
 int peer_placement_answer(struct zc_peer *p, const char *op, const void *body, size_t len,
                           struct zc_buf *reply)
 {
+    if (p->cfg.cache && strcmp(op, PEER_DEPARTURE_OP) == 0) {
+        if (len != ZC_NODE_ID)
+            return -EBADMSG;
+        return zc_buf_addc(reply, peer_departure_answer(p, body) ? 1 : 0) < 0 ? -ENOMEM : 1;
+    }
     bool offer = strcmp(op, PEER_OFFER_OP) == 0;
     if (!p->cfg.cache || (!offer && strcmp(op, PEER_CLAIM_OP) != 0))
         return 0;

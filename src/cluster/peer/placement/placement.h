@@ -6,6 +6,7 @@
  * A node offers its cached pieces to their owners whenever these may not know of them, and an owner
  * that lacks a piece records the holder (offers.c). Holder records can thus be rebuilt from the
  * disks. When a held piece has been read, its owner pulls it and deletes the record (pulls.c).
+ * A holder that leaves waits briefly for these pulls (departure.c).
  *
  * Threads: the step functions block, and run on the placement thread. Any thread may call the
  * others, which block only where stated.
@@ -52,7 +53,9 @@ struct peer_placement {
     bool transferring;    /* the thread has objects open */
     _Atomic unsigned cancellations;
     _Atomic bool stopped;
+    _Atomic int64_t departure_ns; /* when a departing holder last waited for this node; 0: never */
 
+    _Atomic bool departing;      /* see zc_peer_depart */
     _Atomic unsigned pulls;      /* queued or in progress */
     _Atomic unsigned offers;     /* nodes for which an offer is outstanding */
     _Atomic uint64_t membership; /* the zc_cluster_incarnations that `offers` refers to */
@@ -75,7 +78,7 @@ void peer_placement_stop(struct zc_peer *p);
 void peer_placement_free(struct zc_peer *p);
 /* Returns the number of outstanding offers and pulls. */
 uint64_t peer_placement_pending(struct zc_peer *p);
-/* Handles a remote call. Returns 1 with a response, 0 if `op` is neither an offer nor a claim, or a
+/* Handles a remote call. Returns 1 with a response, 0 if `op` is none of placement_wire.h, or a
  * negative errno. */
 int peer_placement_answer(struct zc_peer *p, const char *op, const void *body, size_t len,
                           struct zc_buf *reply);
@@ -102,9 +105,16 @@ void peer_piece_hold(struct zc_peer *p, const struct zc_holding *h, bool hold);
 /* Queues a pull of the piece at `off`, if this node owns it and another node holds it. */
 void peer_pull_add(struct zc_peer *p, const char *source, const struct zc_fetch_file *file,
                    struct zc_objid id, uint64_t off);
-/* Runs queued pulls for as long as no application needs this node's link. */
+/* Returns true if no application on this node has needed the network lately. */
+bool peer_pulls_readers_are_idle(struct zc_peer *p);
+/* Runs queued pulls for as long as this node's downlink is idle. */
 void peer_pulls_step(struct zc_peer *p);
 /* Decides about a piece that its owner claims. */
 void peer_claim_answer(struct zc_peer *p, struct peer_piece *piece);
+
+/* ---- departure.c ---- */
+
+/* Hurries the pulls from a departing holder. Returns false if it need not wait for this node. */
+bool peer_departure_answer(struct zc_peer *p, const uint8_t holder[ZC_NODE_ID]);
 
 #endif

@@ -10,6 +10,11 @@
  *                units that the sender has (4; see data/cache/holdings.h)
  *     response   for each piece: enum peer_verdict (4), and the units that only the holder has (4)
  *
+ *     POST /v1/ask/pieces-departure   from a holder that is about to leave to an owner
+ *
+ *     request    the sender's ID (16)
+ *     response   1 if the owner is pulling from the sender, otherwise 0 (1)
+ *
  * The decoders are safe for any input.
  */
 #ifndef ZC_PEER_PLACEMENT_WIRE_H
@@ -21,6 +26,7 @@
 
 #define PEER_OFFER_OP "pieces-offer"
 #define PEER_CLAIM_OP "pieces-claim"
+#define PEER_DEPARTURE_OP "pieces-departure"
 #define PEER_MESSAGE_PIECES 2048U
 
 enum peer_verdict {

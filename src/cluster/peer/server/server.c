@@ -446,6 +446,8 @@ static void server_data(void *user, struct zc_server_req *q)
     if (r->reach != ZC_REACH_PRESENT)
         atomic_store_explicit(&s->p->directory.asked_ns, zc_now_ns(), memory_order_relaxed);
     struct zc_object *o = server_open(s, q, r);
+    if (o && !r->pull)
+        atomic_store_explicit(&s->p->directory.sent_ns, zc_now_ns(), memory_order_relaxed);
     if (o && r->doubt)
         server_doubted(s, q, o, r);
     else if (o && !server_has_copy(s, q, o, r))
