@@ -315,7 +315,8 @@ OVERSIZED = {
     "two directories": ("zcache warm /mnt/all/large/0 /mnt/all/large/1", 0),
     "two volumes": ("zcache warm /mnt/first /mnt/second", 0),
     "list of files": ("find /mnt/first /mnt/second -type f | zcache warm -f -", 0),
-    "several requests": ("(echo /mnt/first; yes /mnt/first/0 | head -n 20000; echo /mnt/second) | zcache warm -f -", 10),
+    "several requests": ("(echo /mnt/first; yes /mnt/first/0 | head -n 20000; echo /mnt/second) | zcache warm -f -",
+                         10),
 }
 
 
