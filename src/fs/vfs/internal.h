@@ -188,8 +188,6 @@ struct vfs_dir {
     int64_t local_attrs_ns;
     int64_t own_mode_ns;       /* wall-clock time at which this mount last gave an entry any mode */
     uint32_t edits;            /* number of local namespace changes in this directory */
-    uint32_t uploads;          /* number of uploads that have ended in it */
-    uint32_t kept_changes;     /* how many of both the listing in the cache index includes */
     uint32_t last_mtime_query; /* index of the last subdirectory whose mtime was requested */
     uint32_t mtime_query_run;  /* length of the current run of consecutive such requests */
     struct vfs_order *partial_order; /* readdir order of the listing in progress, or NULL */
@@ -213,11 +211,17 @@ struct vfs_dir {
     uint32_t example; /* 1 + the index of the subdirectory that prefetch imitates; 0: none */
     struct prefetch_feedback feedback;
 
+    /* `n` when the listing was last written to the cache index; 0: not since it was loaded. */
+    _Atomic uint32_t persisted_entries;
+
     struct vfs_bookmark *bookmark; /* where the last listing has stopped early, or NULL */
     bool only_continued;           /* VFS_LISTED rests on continued listings alone (bookmark.c) */
 
     /* The greatest age and earliest origin of the current listing's cached pages; 0: none. */
     int64_t list_age_ns, list_oldest_ns;
+    /* When the store was asked for the listing in progress, and for the last complete one. 0: before
+     * this daemon started. */
+    int64_t list_asked_ns, listed_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */
 
     /* Values of zc_vfs.contradictions. */

@@ -3,13 +3,17 @@
 
 import contextlib
 import os
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from servers.filterproxy import FilterProxy, Rejection
+from support.differential.history import FAILED, History, observe
 from support.filtered_bucket import Bucket
+from support.releases import RELEASE_0_9, release_binary
+from support.upgrade import upgrade
 
 
 def test_a_kept_listing_does_not_undo_the_mounts_own_changes(zc, stores, new_bucket):
@@ -78,3 +82,143 @@ def test_a_kept_listing_does_not_restore_a_files_previous_version(bucket, mode, 
         os.listdir(m.path)
     bucket.proxy.filter = lambda request: None
     assert m.read("log") == content
+
+
+TREE = dict.fromkeys(["data/image", "run/log", "run/best/deep/model", "run/next/deep/weights"], b"old")
+
+
+def replace_directory(run):
+    (run / "best").rename(run / "previous")
+    (run / "next").rename(run / "best")
+
+
+CHANGES = {
+    "create": lambda run: (run / "new").write_bytes(b"new"),
+    "overwrite": lambda run: (run / "log").write_bytes(b"new"),
+    "truncate": lambda run: os.truncate(run / "log", 1),
+    "unlink": lambda run: (run / "log").unlink(),
+    "move": lambda run: (run / "log").rename(run / "best/log"),
+    "replace_directory": replace_directory,
+}
+
+
+class UsedNode:
+    """A node whose kept cache has the listings and files of TREE."""
+
+    def __init__(self, zc, bucket):
+        self.zc, self.bucket, self.history = zc, bucket, History()
+        for key, data in TREE.items():
+            bucket.put(key, data + key.encode())
+        self.record()
+        self.point, self.cache = zc.place()
+        self.m = self.mount("--writable")
+        assert self.faults(in_outage=False) == []
+
+    def mount(self, *options, keep=True, prefix=""):
+        m = self.zc.mount(f"s3://{self.bucket.name}{prefix}", "--metadata-ttl", "1h", "--cache-name", "node", *options,
+                          server=self.bucket.proxy, point=self.point, cache=self.cache, keep=keep)
+        m.keep = True
+        return m
+
+    def remount(self, *options, **settings):
+        assert self.m.umount().returncode == 0
+        self.m = self.mount(*options, **settings)
+
+    def record(self, node=None):
+        keys = [item["Key"] for item in self.bucket.client.list_objects_v2(Bucket=self.bucket.name)["Contents"]]
+        self.history.record({f"/{key}": self.bucket.get(key) for key in keys if not key.endswith("/")}, node)
+
+    def change(self, name, run="run"):
+        CHANGES[name](Path(self.m.join(run)))
+        self.record(node=0)
+
+    def faults(self, in_outage=True):
+        self.bucket.proxy.filter = lambda request: Rejection(400, "Broken") if in_outage else None
+        self.seen = observe(self.m.path, "")
+        self.bucket.proxy.filter = lambda request: None
+        return self.history.view_faults(self.seen, "", 0, in_outage)
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_the_next_mount_has_no_listing_from_before_a_change(zc, bucket, change):
+    node = UsedNode(zc, bucket)
+    node.change(change)
+    if change == "replace_directory":  # with a current listing of the parent, the job gets to those below it
+        node.remount("--writable")
+        os.listdir(node.m.join("run"))
+    node.remount()
+    assert node.faults() == []
+    assert node.seen["/data/image"] is not FAILED
+
+
+@pytest.mark.parametrize("options, settings, run", [
+    pytest.param([], {"keep": False}, "run", id="without-keep-cache"),
+    pytest.param(["--metadata-ttl", "0"], {}, "run", id="without-ttl"),
+    pytest.param(["--write-back"], {}, "run", id="write-back"),
+    pytest.param([], {"prefix": "/run"}, "", id="nested-source")])
+def test_a_change_by_another_mount_of_the_cache_outdates_a_listing(zc, bucket, options, settings, run):
+    node = UsedNode(zc, bucket)
+    node.remount("--writable", *options, **settings)
+    CHANGES["create"](Path(node.m.join(run)))
+    node.remount()
+    node.record(node=0)
+    assert node.faults() == []
+
+
+def test_a_save_outdates_a_listing_that_lacks_its_directory(zc, bucket):
+    node = UsedNode(zc, bucket)
+    bucket.put("later/readme", b"of another client")
+    node.record()
+    node.remount("--writable", keep=False)
+    node.change("create", "later")
+    node.remount()
+    assert node.faults() == []
+
+
+def test_a_change_outdates_a_listing_across_a_crash(zc, bucket):
+    node = UsedNode(zc, bucket)
+    node.remount("--writable", keep=False)
+    Path(node.m.join("run/log")).unlink()
+    node.m.kill()  # usually before the index has recorded the change
+    subprocess.run(["umount", "-l", node.point], check=True)
+    node.record(node=0)
+    node.m = node.mount()
+    assert node.faults() == []
+
+
+@pytest.mark.parametrize("release", [None, RELEASE_0_9])
+def test_a_change_outdates_a_listing_across_an_upgrade(zc, bucket, release):
+    binary = zc.binary
+    zc.binary = release_binary(release) if release else binary
+    node = UsedNode(zc, bucket)
+    node.change("create")
+    zc.binary = binary
+    upgrade(node.m)
+    node.remount()
+    assert node.faults() == []
+
+
+def test_a_listing_from_after_a_change_serves_the_next_mount(zc, bucket):
+    node = UsedNode(zc, bucket)
+    node.change("replace_directory")
+    node.remount("--writable")
+    assert node.faults(in_outage=False) == []
+    node.remount("--writable")
+    assert node.faults() == [] and FAILED not in node.seen.values()
+
+
+@pytest.mark.parametrize("keep", [False, True])
+def test_a_frozen_source_that_is_added_again_lists_again(zc, bucket, keep):
+    source = f"/set=s3://{bucket.name}"
+    m = zc.mount([source], "--frozen", server=bucket.proxy, keep=keep)
+    assert sorted(os.listdir(m.join("set"))) == ["log", "other"] and m.read("set/log") == b"1"
+    zc.ok("source", "remove", m.path, "/set")
+    bucket.put("log", b"replaced")
+    bucket.put("new", b"")
+    zc.ok("source", "add", m.path, source)
+    if not keep:  # like a new mount, it has no listing for an outage either
+        bucket.reject("ListObjects", Rejection(400, "Broken"))
+        with pytest.raises(OSError, match="Input/output"):
+            os.listdir(m.join("set"))
+        bucket.reject(None)
+    assert sorted(os.listdir(m.join("set"))) == ["log", "new", "other"] and m.read("set/log") == b"replaced"

@@ -18,7 +18,8 @@ RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e", "
             "6103374a", "6f89fe6b", "b04b1ebd"]
 PREVIOUS = RELEASES[-1]
 WITHOUT_LOCATE = "6103374a"  # the last release that lacks `zcache locate`
-IN_GATE = ["96df7a11", "2b46af5d", PREVIOUS]
+RELEASE_0_9 = "49250aa4"
+IN_GATE = ["96df7a11", "2b46af5d", PREVIOUS, RELEASE_0_9]
 
 
 def build(commit, binary):

@@ -7,11 +7,11 @@
  * A source that was given a snapshot has its names from that file, and its store is asked for none.
  */
 #include "base/log.h"
+#include "fs/vfs/metadata/listings/change_stamps.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 
+#include <errno.h>
 #include <string.h>
-
-#define PERSIST_CLOCK (((int64_t)1 << 30) * ZC_NS_PER_S) /* what the vfs's clock begins with */
 
 static struct zc_digest listing_key(const char *identity, const char *path)
 {
@@ -51,29 +51,46 @@ void vfs_persist(struct zc_vfs *v, struct vfs_dir *d)
     struct persist t = {v->cache, vfs_listing_key(d)};
     zc_cache_drop_listing(v->cache, t.key);
     pthread_mutex_lock(&d->lock);
-    uint32_t changes = d->edits + d->uploads;
+    atomic_store(&d->persisted_entries, d->n);
     pthread_mutex_unlock(&d->lock);
-    if (vfs_pages_make(v, d, persist_page, &t) < 0)
-        return;
-    pthread_mutex_lock(&d->lock);
-    d->kept_changes = changes;
-    pthread_mutex_unlock(&d->lock);
+    vfs_pages_make(v, d, persist_page, &t);
+}
+
+/* Returns true if d may use a listing that was persisted at wall_ns. */
+static bool persist_is_usable(const struct vfs_dir *d, int64_t wall_ns, bool in_outage)
+{
+    if (wall_ns > zc_wall_ns()) /* the clock was set back, so its order with changes is unknown */
+        return false;
+    /* A source that is added again, as for a new pod, is a new mount. */
+    if (d->src->cfg.frozen && wall_ns >= d->src->since_ns)
+        return true;
+    /* A source that a new daemon has restored after a crash is the same mount. */
+    bool inherits = vfs_inherits_listings(d->src->v) || d->src->cfg.recovers_in_background;
+    return in_outage && inherits && wall_ns > vfs_last_stamp_ns(d);
+}
+
+/* Reads only the listing's time, because loading an unusable listing would replace newer entries. */
+static int persist_peek(void *user, uint32_t page, const void *p, size_t n)
+{
+    return vfs_page_time(p, n, user) < 0 ? -EBADMSG : 1;
 }
 
 bool vfs_restore(struct zc_vfs *v, struct vfs_dir *d, bool any)
 {
     struct vfs_pages r = {.v = v, .d = d};
-    /* An older listing could hide this mount's files, or show those that it deleted or overwrote. */
-    if (d->edits + d->uploads != d->kept_changes)
-        return false;
+    struct zc_digest key = vfs_listing_key(d);
+    int64_t wall_ns = 0;
     /* The directory's lock is held over the index's read transaction: a page cache look-up, seldom
      * more. */
-    int err = zc_cache_get_listing(v->cache, vfs_listing_key(d), vfs_pages_take, &r);
-    if (err == 0 && r.next == 0 && d->src->former) /* as an earlier release kept it */
-        err = zc_cache_get_listing(v->cache, listing_key(d->src->former, d->path), vfs_pages_take,
-                                   &r);
-    int64_t age = zc_wall_ns() - r.wall_ns, mounted = zc_now_ns() - v->start_ns - PERSIST_CLOCK;
-    bool good = err == 0 && r.whole && (any || (age >= 0 && age < mounted));
+    int found = zc_cache_get_listing(v->cache, key, persist_peek, &wall_ns);
+    if (found == 0 && d->src->former) { /* as an earlier release kept it */
+        key = listing_key(d->src->former, d->path);
+        found = zc_cache_get_listing(v->cache, key, persist_peek, &wall_ns);
+    }
+    if (found <= 0 || !persist_is_usable(d, wall_ns, any))
+        return false;
+    int err = zc_cache_get_listing(v->cache, key, vfs_pages_take, &r);
+    bool good = err == 0 && r.whole && r.wall_ns >= wall_ns;
     vfs_pages_end(&r, good, any ? 0 : vfs_now_s(v)); /* 0: out of date from the start */
     return good;
 }

@@ -12,6 +12,7 @@
  * struct stays: such a directory may refer to it.
  */
 #include "base/at.h"
+#include "fs/vfs/metadata/listings/change_stamps.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 
@@ -183,6 +184,7 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
         v->root->state = VFS_UNLISTED;
     }
     if (r == 0) {
+        vfs_stamp_source(s);
         zc_fetch_src_set_credentials(s->fetch, s->cfg.credentials);
         *out = s; /* the backend's layers need it for the uploads of vfs_recover */
         pthread_mutex_lock(&v->ops_lock);

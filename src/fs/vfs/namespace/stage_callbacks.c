@@ -3,6 +3,7 @@
  * promoted to the cache, quarantined or discarded. */
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/listings/change_stamps.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 
@@ -55,7 +56,6 @@ static void entry_unstage(struct zc_vfs *v, struct vfs_dir *d, const struct zc_s
      * one. */
     vfs_invalidate_if_raced(v, d, n->index, n->since_ns);
     vfs_changed(d, vfs_entry_text(d, e));
-    d->uploads++;
     if (d->listing)
         e->flags |= VFS_SEEN;
 }
@@ -95,6 +95,7 @@ bool vfs_staged_promoted(struct zc_stage_source *src, struct zc_staged *f,
     char record[ZC_ATTRS_TEXT];
     zc_autofree char *path = entry_amend_record(v, d, n->index, attr->version, record);
     pthread_mutex_unlock(&d->lock);
+    vfs_stamp_dir(d);
     if (path)
         zc_attrs_announce(d->src->cfg.attrs,
                           (struct zc_attrs_notice){.record = record, .path = path});
@@ -119,6 +120,7 @@ void vfs_staged_unnamed(struct zc_stage_source *src, struct zc_staged *f, struct
         zc_vfs_invalidate_dentry(v, vfs_dir_node(v, d), vfs_entry_text(d, &d->entries[n->index]),
                                  false);
     pthread_mutex_unlock(&d->lock);
+    vfs_stamp_dir(d);
     vfs_dir_unpin(v, d);
     if (back)
         zc_staged_close(former);

@@ -56,13 +56,20 @@ static void page_entry(struct zc_vfs *v, struct zc_buf *b, const struct vfs_dir 
     zc_buf_add(b, version, vlen);
 }
 
+int vfs_page_time(const uint8_t *p, size_t n, int64_t *wall_ns)
+{
+    if (n < 12 || (memcmp(p, PAGE_MAGIC, 4) != 0 && memcmp(p, PAGE_LAST, 4) != 0))
+        return -EBADMSG;
+    *wall_ns = (int64_t)get(p + 4, 8);
+    return 0;
+}
+
 int vfs_page_decode(const uint8_t *p, size_t n, int64_t *wall_ns,
                     int (*fn)(void *user, const char *name, const struct zc_attr *a), void *user)
 {
     char name[256], version[ZC_VERSION_MAX + 1];
-    if (n < 12 || (memcmp(p, PAGE_MAGIC, 4) != 0 && memcmp(p, PAGE_LAST, 4) != 0))
+    if (vfs_page_time(p, n, wall_ns) < 0)
         return -EBADMSG;
-    *wall_ns = (int64_t)get(p + 4, 8);
     p += 12;
     n -= 12;
     while (n) {

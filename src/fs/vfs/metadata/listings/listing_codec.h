@@ -24,6 +24,8 @@ int vfs_pages_take(void *user, uint32_t page, const void *p, size_t n);
 /* Ends the loading. If `good`, the directory counts as listed at listed_s; otherwise the loaded
  * entries are discarded. */
 void vfs_pages_end(struct vfs_pages *r, bool good, uint32_t listed_s);
+/* Reads the time of a page's listing. 0 or -EBADMSG. */
+int vfs_page_time(const uint8_t *p, size_t n, int64_t *wall_ns);
 /* Decodes one page and calls fn for each entry. Exported for the fuzzer. */
 int vfs_page_decode(const uint8_t *p, size_t n, int64_t *wall_ns,
                     int (*fn)(void *user, const char *name, const struct zc_attr *a), void *user);
@@ -32,8 +34,9 @@ int vfs_page_decode(const uint8_t *p, size_t n, int64_t *wall_ns,
 struct zc_digest vfs_listing_key(const struct vfs_dir *d); /* the key of d's persisted listing */
 bool vfs_keeps_listing(const struct zc_vfs *v, const struct vfs_dir *d);
 void vfs_persist(struct zc_vfs *v, struct vfs_dir *d); /* without locks; d must be pinned */
-/* Loads d's listing from the cache index. With `any`, a listing from an earlier mount is accepted
- * too. Returns false if there is no usable listing. Under d->lock. */
+/* Loads d's listing from the cache index. With `any`, which is for outages, it also accepts
+ * an earlier mount's listing that lacks no local change (change_stamps.h). Returns false if there is
+ * no usable listing. Under d->lock. */
 bool vfs_restore(struct zc_vfs *v, struct vfs_dir *d, bool any);
 /* Loads a directory's listing from the source's snapshot. 0, -ENOMEM, or -EIO if the snapshot is
  * damaged. */
