@@ -56,7 +56,8 @@
  * progress reports, one JSON object per line; the last report has "finished": true. Closing the
  * connection cancels the job. "gone" counts files that were evicted again before the job finished.
  * "cache_full" means that the job has stopped for that reason; "needed_bytes" and "available_bytes"
- * give the sizes.
+ * give the sizes. "listing_age_ns" is at least the age of the oldest listing that the job has used;
+ * it ignores frozen sources, and is absent if there is no such listing.
  * A path list that is too long for one request is split into several jobs: each later request
  * passes the first job's "mark": N, so that "gone" also covers the files of the earlier jobs.
  * The members about symbolic links are those of "paths" in zcache-status(1). */

@@ -291,7 +291,21 @@ static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j,
     return s->error[0] || s->evicted || s->failed ? ZC_EXIT_FAIL : ZC_EXIT_OK;
 }
 
-static int warm_run(struct zc_cli *c, struct zc_paths *p)
+/* Warns if the command has used a listing from before its start, which may lack a recent upload. */
+static void warm_tell_old_listings(const struct warm_view *w, int64_t started_ns)
+{
+    char age[32];
+    int64_t listed_ns = w->sum.oldest_listing_ns;
+    if (!listed_ns || listed_ns >= started_ns)
+        return;
+    uint64_t age_s = (uint64_t)((started_ns - listed_ns) / ZC_NS_PER_S) + 1;
+    zc_cli_fail(0,
+                "used cached listings up to %s old; if other clients have changed files since, run "
+                "'zcache refresh%s' on the same paths, and warm again",
+                zc_format_time(age_s, age, sizeof(age)), w->c->cluster ? " --cluster" : "");
+}
+
+static int warm_run(struct zc_cli *c, struct zc_paths *p, int64_t started_ns)
 {
     int64_t began = zc_now_ns();
     zc_autofree struct warm_job *jobs = calloc(p->n, sizeof(*jobs));
@@ -316,6 +330,7 @@ static int warm_run(struct zc_cli *c, struct zc_paths *p)
     puts(b.p ? b.p : "");
     if (c->err.code || *w.stop)
         return c->err.code ? c->err.code : ZC_EXIT_SIGINT;
+    warm_tell_old_listings(&w, started_ns);
     int status = ZC_EXIT_OK;
     for (size_t i = 0; i < p->n; i++)
         status = ZC_MAX(status, warm_tell_failures(&p->groups[i], &jobs[i], c->cluster));
@@ -325,6 +340,7 @@ static int warm_run(struct zc_cli *c, struct zc_paths *p)
 int zc_cmd_warm(struct zc_cli *c)
 {
     zc_autopaths struct zc_paths p = {.resolves_links = true, .by_daemon = true};
+    int64_t started_ns = zc_now_ns(); /* resolving the paths may list directories */
     if (c->follow && (c->args.n_pos || c->cluster))
         return zc_cli_usage(c, "--follow takes a LIST, and neither PATHs nor --cluster");
     if (c->follow)
@@ -336,5 +352,5 @@ int zc_cmd_warm(struct zc_cli *c)
         r = zc_paths_add_list(&p, c->list, &c->err);
     if (r == 0 && p.n == 0)
         r = zc_error_set(&c->err, -EINVAL, "the list '%s' names no paths", c->list);
-    return r < 0 ? r : warm_run(c, &p);
+    return r < 0 ? r : warm_run(c, &p, started_ns);
 }

@@ -161,9 +161,9 @@ int pod_request_decode(enum pod_op op, const char *body, size_t n, json_t *scope
 #define LINKS "followed_links", "skipped_links", "first_skipped_link"
 
 static const char *const pod_warm_members[] = {
-    "files_found",  "bytes_found", "files_done", "bytes_done", "files_hit",
-    "bytes_hit",    "failed",      "gone",       "listed",     "finished",
-    "needed_bytes", "cache_full",  "error",      LINKS,        NULL};
+    "files_found", "bytes_found", "files_done",     "bytes_done", "files_hit",    "bytes_hit",
+    "failed",      "gone",        "listed",         "finished",   "needed_bytes", "cache_full",
+    "error",       LINKS,         "listing_age_ns", NULL};
 static const char *const pod_follow_members[] = {"listed",  "fetched",  "read",  "failed",
                                                  "waiting", "finished", "error", NULL};
 static const char *const pod_locate_members[] = {"self", "nodes", "owners", NULL};

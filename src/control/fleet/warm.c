@@ -64,6 +64,8 @@ json_t *zc_warm_json(const struct zc_warm_stats *s)
     json_object_set_new(v, "needed_bytes", json_integer(N(s->needed_bytes)));
     json_object_set_new(v, "available_bytes", json_integer(N(s->available_bytes)));
     json_object_set_new(v, "cache_full", json_boolean(s->cache_full));
+    if (s->oldest_listing_ns) /* as an age, because the receiver may have another clock */
+        json_object_set_new(v, "listing_age_ns", json_integer(zc_now_ns() - s->oldest_listing_ns));
 #undef N
     return zc_links_json(v, &s->links);
 }
@@ -86,6 +88,9 @@ void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out)
                                   .finished = zc_json_flag(v, "finished")};
     snprintf(out->error, sizeof(out->error), "%s", zc_json_text(v, "error"));
     zc_links_unjson(v, &out->links);
+    int64_t now = zc_now_ns(), age_ns = json_integer_value(json_object_get(v, "listing_age_ns"));
+    if (age_ns > 0)
+        out->oldest_listing_ns = now - ZC_MIN(age_ns, now - 1);
 }
 
 static void warm_add_failed(const struct zc_warm_stats *s, struct zc_warm_stats *out)
@@ -107,6 +112,7 @@ void zc_warm_add(struct zc_warm_stats *to, const struct zc_warm_stats *s)
     to->needed_bytes += s->needed_bytes;
     to->available_bytes += s->available_bytes;
     to->cache_full |= s->cache_full;
+    to->oldest_listing_ns = zc_warm_older(to->oldest_listing_ns, s->oldest_listing_ns);
     zc_link_stats_add(&to->links, &s->links);
     warm_add_failed(s, to);
 }

@@ -492,9 +492,16 @@ struct zc_warm_stats {
     uint64_t needed_bytes, available_bytes;
     bool cache_full; /* the files do not fit, so the job downloads no more of them */
     struct zc_link_stats links;
+    /* The zc_now_ns() of the oldest listing used, except in frozen sources; 0: there is none. */
+    int64_t oldest_listing_ns;
     bool listed, finished;
     char error[300]; /* message of the first failure */
 };
+/* Returns the older of two values of oldest_listing_ns. */
+static inline int64_t zc_warm_older(int64_t a, int64_t b)
+{
+    return a && b ? ZC_MIN(a, b) : a + b;
+}
 /* Starts a warm job. `paths` are relative to the mount; "" is the whole mount. `parallel` is the
  * number of files in flight (0: 64). `part` limits the job to this node's pieces, or is NULL.
  * `mark` is the mark of an earlier job whose evicted files this job also counts, or 0. */

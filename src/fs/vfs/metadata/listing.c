@@ -149,6 +149,7 @@ static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *w
         atomic_store(&d->src->unreachable_until_s, 0);
         atomic_store(&d->src->unreachable_count, 0);
         d->listed_s = continued ? 0 : vfs_list_time_s(v, d);
+        d->listed_ns = d->list_asked_ns;
         d->contradiction.before_listed = d->contradiction.before_listing;
         err = 0;
     } else {

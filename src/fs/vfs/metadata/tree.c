@@ -229,6 +229,7 @@ static void tree_fill(struct tree *t, struct vfs_dir *d, const struct zc_entry *
     int64_t marker_ns = 0;
     int err = 0;
     pthread_mutex_lock(&d->lock);
+    d->list_asked_ns = t->asked_ns;
     vfs_list_note_page(d, t->req.result.listed_ns);
     pthread_mutex_unlock(&d->lock);
     for (size_t i = 0, next; i < n && err == 0; i = next) {

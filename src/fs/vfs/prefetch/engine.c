@@ -338,6 +338,20 @@ static int walker_found(void *user, struct vfs_dir *d, uint32_t index, uint64_t 
     return r;
 }
 
+static int walker_dir(void *user, struct vfs_dir *d)
+{
+    struct prefetch_engine *a = ((const struct engine_path *)user)->a;
+    if (!d->src || d->src->cfg.frozen)
+        return 0;
+    pthread_mutex_lock(&d->lock);
+    int64_t listed_ns = d->listed_ns ? d->listed_ns : 1;
+    pthread_mutex_unlock(&d->lock);
+    pthread_mutex_lock(&a->v->prefetch_lock);
+    a->oldest_listing_ns = zc_warm_older(a->oldest_listing_ns, listed_ns);
+    pthread_mutex_unlock(&a->v->prefetch_lock);
+    return 0;
+}
+
 static void walker_failed(void *user, const char *path, int err)
 {
     const struct engine_path *p = user;
@@ -356,8 +370,11 @@ static void walker_links(void *user, const struct zc_link_stats *stats)
 /* Walks a path, then removes its placeholder from the queue. Temporarily drops the lock. */
 static void walker_walk(struct prefetch_engine *a, struct engine_path *p)
 {
-    static const struct vfs_walk_ops ops = {
-        .file = walker_found, .failed = walker_failed, .follows = true, .links = walker_links};
+    static const struct vfs_walk_ops ops = {.dir = walker_dir,
+                                            .file = walker_found,
+                                            .failed = walker_failed,
+                                            .follows = true,
+                                            .links = walker_links};
     if (!a->cancelled) {
         pthread_mutex_unlock(&a->v->prefetch_lock);
         int r = vfs_walk(a->v, p->text, &ops, p);

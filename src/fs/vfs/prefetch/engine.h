@@ -123,6 +123,7 @@ struct prefetch_engine {
     unsigned drains;               /* number of engine_drain calls so far */
     struct zc_timed_wait at_limit; /* runs while `parallel` keeps a file from starting */
     struct zc_link_stats links;
+    int64_t oldest_listing_ns; /* see zc_warm_stats */
     uint64_t failed;
     char error[300]; /* message of the first failure */
 

@@ -266,6 +266,7 @@ void zc_warm_poll(struct zc_warm *w, int timeout_ms, struct zc_warm_stats *out)
     out->listed = a->walking == 0;
     out->finished = engine_is_idle(a);
     out->links = a->links;
+    out->oldest_listing_ns = a->oldest_listing_ns;
     out->failed = a->failed;
     memcpy(out->error, a->error, sizeof(out->error));
     pthread_mutex_unlock(&a->v->prefetch_lock);

@@ -24,6 +24,9 @@ void vfs_list_note_page(struct vfs_dir *d, int64_t listed_ns)
 {
     if (!listed_ns)
         return;
+    /* listed_ns errs on the early side by up to the round trip, even for a page listed just now. */
+    int64_t round_trip_ns = zc_now_ns() - d->list_asked_ns;
+    d->list_asked_ns = ZC_MIN(d->list_asked_ns, listed_ns + round_trip_ns);
     d->list_age_ns = ZC_MAX(d->list_age_ns, zc_now_ns() - listed_ns);
     if (!d->list_oldest_ns || listed_ns < d->list_oldest_ns)
         d->list_oldest_ns = listed_ns;

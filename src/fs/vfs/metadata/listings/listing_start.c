@@ -67,6 +67,7 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
     if (start) {
         vfs_bookmark_drop(d);
         d->torn = false;
+        d->list_asked_ns = zc_now_ns();
         d->list_log_position = vfs_changes_now(d);
         d->contradiction.before_listing = atomic_load(&v->contradictions);
     }
