@@ -17,5 +17,6 @@ def wait_for_index(mount):
             with index.begin(index.open_db(b"obj", create=False)) as objects:
                 return sum(value[FLAGS] & COMPLETE for _, value in objects.cursor())
 
-    [path] = Path(mount.cache).glob("*/index.mdb")
+    mapped = Path(f"/proc/{mount.pid}/maps").read_text(encoding="utf-8", errors="replace")
+    [path] = [path for path in Path(mount.cache).glob("*/index.mdb") if f"/{path.parent.name}/index.mdb" in mapped]
     wait_for(lambda: recorded() >= mount.status()["cache"]["complete"], message="the index is not written")

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Real programs that are ended and restarted, or run beside another job, compared with ext4 (support/differential).
 
-DIFFERENTIAL_CASES chooses the cases to run by glob patterns, such as 'default-slow-*-other-rsync'."""
+DIFFERENTIAL_CASES chooses the cases to run by glob patterns, such as 'default-slow-*-other-rsync'.
+
+Sequences of jobs on used nodes are compared with the history of the store. ZCACHE_MODEL_SEED gives their first seed."""
 
 import collections
 import os
@@ -18,11 +20,13 @@ from support.differential.mounted import Batch
 from support.differential.neighbours import NEIGHBOUR_CASES, NeighbourCase, judge
 from support.differential.programs import PROGRAMS
 from support.differential.reference import Reference
+from support.differential.sequence_run import SequenceRun
+from support.differential.sequences import EVENTS, draw
 from support.differential.trees import matches
 from support.layouts import LAYOUTS
 from support.paths import ROOT
-from support.releases import release_binary
-from support.seeds import seed_or
+from support.releases import RELEASE_0_9, release_binary
+from support.seeds import seed_or, seeds_or
 from support.zcache import Zcache
 
 pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -47,6 +51,7 @@ REGRESSIONS = {"96df7a11": """
     default-renaming-other-python_rotate_files
     write_back-closing-other-noclobber_lock
     defer_renames-renaming-same-progress_file"""}
+GATE_SEQUENCES = range(1, 13)
 CLUSTERS_AT_ONCE = 16  # in the layout `single`
 REQUEST_MARGIN = 1.2  # timing decides whether a short-lived file is uploaded
 # One temporary name of git, zip and rsync in 180 has only lowercase letters, and is uploaded like any other name.
@@ -203,3 +208,51 @@ def test_the_comparison_finds_each_known_regression(work, stores, reference, rel
     cases = [case for case in chosen(CASES + NEIGHBOUR_CASES, REGRESSIONS[release]) if case.mode == mode]
     outcomes = run_on_release(release, work, stores, reference, cases)
     assert outcomes and [str(outcome) for outcome in outcomes.values() if not outcome.faults] == []
+
+
+@pytest.fixture(name="run_sequence")
+def run_sequence_fixture(stores, new_bucket):
+    server = stores.get("versitygw")
+
+    def run(zc, seed):
+        return SequenceRun(zc, server, new_bucket(server), draw(seed), release_binary(RELEASE_0_9)).faults()
+
+    return run
+
+
+def sequence_seeds():
+    seeds = seeds_or(range(GATE_SEQUENCES.start, 301))
+    marks = [()] * len(GATE_SEQUENCES) + [pytest.mark.nightly] * 30 + [pytest.mark.full] * len(seeds)
+    return [pytest.param(seed, marks=mark) for seed, mark in zip(seeds, marks, strict=False)]
+
+
+@pytest.mark.parametrize("seed", sequence_seeds())
+def test_a_sequence_of_jobs_sees_current_names_and_downloads_once(zc, idle_clock, run_sequence, seed):
+    if found := run_sequence(zc, seed):
+        lines = [line for job in draw(seed).jobs
+                 for line in [str(job), *(f"    {fault.kind}: {fault.key}" for at, fault in found if at == job)]]
+        pytest.fail("\n".join(lines), pytrace=False)
+
+
+def test_the_sequences_of_the_gate_have_each_event():
+    sequences = [draw(seed) for seed in GATE_SEQUENCES]
+    assert {event for sequence in sequences for job in sequence.jobs for event in job.events} == {*EVENTS, "upgrade"}
+    assert {sequence.nodes for sequence in sequences} == {1, 2}
+
+
+@pytest.mark.nightly
+def test_the_sequences_of_the_gate_find_the_faults_of_release_0_9(work, run_sequence):
+    zc = Zcache(release_binary(RELEASE_0_9), os.path.join(work, RELEASE_0_9))
+    try:
+        found = [(seed, job, fault) for seed in GATE_SEQUENCES for job, fault in run_sequence(zc, seed)]
+    finally:
+        zc.finish()
+    seeds = {
+        "a frozen source that is added again has its old listing":
+            {seed for seed, _, fault in found if fault.kind == "stale" and fault.key.startswith("set/")},
+        "a kept listing lacks the node's own save":
+            {seed for seed, _, fault in found if fault.kind == "own_change_missing"},
+        "a job at another mount point downloads the data again":
+            {seed for seed, job, fault in found if fault.kind == "downloaded_again" and "other_point" in job.events}}
+    print(seeds)
+    assert all(seeds.values()), seeds

@@ -12,6 +12,12 @@
     compare.py     finds the differences
     accepted.py    the table of accepted differences
 
+Sequences of jobs on the same nodes are compared with the store instead:
+
+    sequences.py     draws the jobs, and the events between them
+    sequence_run.py  runs them
+    history.py       checks what each job has seen and downloaded
+
 The fault enumeration uses the same proxy and trees:
 
     small_programs.py  its programs
