@@ -2,6 +2,7 @@
 """Tests of the listings that --keep-cache stores for outages."""
 
 import contextlib
+import functools
 import os
 import subprocess
 import threading
@@ -12,6 +13,7 @@ import pytest
 from servers.filterproxy import FilterProxy, Rejection
 from support.differential.history import FAILED, History, observe
 from support.filtered_bucket import Bucket
+from support.gateway import Gateway
 from support.releases import RELEASE_0_9, release_binary
 from support.upgrade import upgrade
 
@@ -105,13 +107,13 @@ CHANGES = {
 class UsedNode:
     """A node whose kept cache has the listings and files of TREE."""
 
-    def __init__(self, zc, bucket):
+    def __init__(self, zc, bucket, options=("--writable",)):
         self.zc, self.bucket, self.history = zc, bucket, History()
         for key, data in TREE.items():
             bucket.put(key, data + key.encode())
         self.record()
         self.point, self.cache = zc.place()
-        self.m = self.mount("--writable")
+        self.m = self.mount(*options)
         assert self.faults(in_outage=False) == []
 
     def mount(self, *options, keep=True, prefix=""):
@@ -175,15 +177,39 @@ def test_a_save_outdates_a_listing_that_lacks_its_directory(zc, bucket):
     assert node.faults() == []
 
 
-def test_a_change_outdates_a_listing_across_a_crash(zc, bucket):
+@pytest.mark.parametrize("change", [os.mkdir, os.rmdir, functools.partial(os.symlink, "log")],
+                         ids=["mkdir", "rmdir", "symlink"])
+def test_a_change_without_a_file_outdates_a_listing(zc, bucket, change):
+    if change is os.rmdir:
+        bucket.put("run/name/", b"")
     node = UsedNode(zc, bucket)
-    node.remount("--writable", keep=False)
-    Path(node.m.join("run/log")).unlink()
-    node.m.kill()  # usually before the index has recorded the change
-    subprocess.run(["umount", "-l", node.point], check=True)
+    change(node.m.join("run/name"))
+    node.remount()
+    assert node.faults() == [] and node.seen["/run"] is FAILED
+
+
+@pytest.mark.parametrize("key", ["run/log", "run/a/b/new"])
+def test_an_upload_through_a_gateway_outdates_a_listing(zc, bucket, key):
+    node = UsedNode(zc, bucket)
+    assert node.m.umount().returncode == 0
+    gateway = Gateway(zc, f"s3://{bucket.name}", "--writable", "--cache-name", "node", server=bucket.proxy,
+                      cache=node.cache, keep=True, serve=True)
+    gateway.client().put_object(Bucket="data", Key=key, Body=b"new")
+    assert gateway.mount.umount().returncode == 0
     node.record(node=0)
     node.m = node.mount()
     assert node.faults() == []
+
+
+@pytest.mark.parametrize("options", [[], ["--writable"]], ids=["read-only", "writable"])
+def test_a_crash_outdates_the_listings_of_a_writable_source(zc, bucket, options):
+    """The index may lack the last changes."""
+    node = UsedNode(zc, bucket, options)
+    node.remount(*options)
+    node.m.kill()
+    subprocess.run(["umount", "-l", node.point], check=True)
+    node.m = node.mount()
+    assert node.faults() == [] and (FAILED in node.seen.values()) == bool(options)
 
 
 @pytest.mark.parametrize("release", [None, RELEASE_0_9])

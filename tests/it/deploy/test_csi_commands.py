@@ -102,8 +102,27 @@ def test_a_pod_warms_its_volume_and_sees_the_result(cluster):
     assert "owner\t-\t-\t/mnt/data/train/0" in pod.run("zcache", "locate", "/mnt/data/train/0")
     cluster.put("ours/train/new", b"new")
     assert "new" not in pod.run("ls", "/mnt/data/train")
+    assert "'zcache refresh'" in pod.run("zcache", "warm", "/mnt/data/train")
     pod.run("zcache", "refresh", "/mnt/data/train")
     assert "new" in pod.run("ls", "/mnt/data/train")
+
+
+@pytest.mark.parametrize("cluster", [[], ["--kernel-view", "auto"]], indirect=True)
+def test_a_frozen_claim_gets_new_names_once_its_last_pod_is_gone(cluster):
+    def volume(pod):
+        return cluster.volume(pod, claim="set", attributes={"frozen": "true", "metadata-ttl": None})
+
+    first = volume("first")
+    names = set(os.listdir(first.join("train")))
+    assert first.read("train/1") == TRAIN["ours/train/1"]
+    cluster.put("ours/train/new", b"new")
+    cluster.put("ours/train/1", b"replaced")
+    second = volume("second")
+    assert set(os.listdir(second.join("train"))) == names
+    cluster.node.unpublish(first)
+    cluster.node.unpublish(second)
+    third = volume("third")
+    assert set(os.listdir(third.join("train"))) == names | {"new"} and third.read("train/1") == b"replaced"
 
 
 def test_a_long_list_takes_several_requests(cluster):

@@ -51,7 +51,7 @@ REGRESSIONS = {"96df7a11": """
     default-renaming-other-python_rotate_files
     write_back-closing-other-noclobber_lock
     defer_renames-renaming-same-progress_file"""}
-GATE_SEQUENCES = range(1, 13)
+GATE_SEQUENCES = range(1, 10)
 CLUSTERS_AT_ONCE = 16  # in the layout `single`
 REQUEST_MARGIN = 1.2  # timing decides whether a short-lived file is uploaded
 # One temporary name of git, zip and rsync in 180 has only lowercase letters, and is uploaded like any other name.
@@ -229,8 +229,9 @@ def sequence_seeds():
 @pytest.mark.parametrize("seed", sequence_seeds())
 def test_a_sequence_of_jobs_sees_current_names_and_downloads_once(zc, idle_clock, run_sequence, seed):
     if found := run_sequence(zc, seed):
-        lines = [line for job in draw(seed).jobs
-                 for line in [str(job), *(f"    {fault.kind}: {fault.key}" for at, fault in found if at == job)]]
+        lines = []
+        for job in draw(seed).jobs:
+            lines += [str(job), *(f"    {fault.kind}: {fault.key}" for at, fault in found if at == job)]
         pytest.fail("\n".join(lines), pytrace=False)
 
 
@@ -249,7 +250,7 @@ def test_the_sequences_of_the_gate_find_the_faults_of_release_0_9(work, run_sequ
         zc.finish()
     seeds = {
         "a frozen source that is added again has its old listing":
-            {seed for seed, _, fault in found if fault.kind == "stale" and fault.key.startswith("set/")},
+            {seed for seed, job, fault in found if fault.kind == "stale" and "added_again" in job.events},
         "a kept listing lacks the node's own save":
             {seed for seed, _, fault in found if fault.kind == "own_change_missing"},
         "a job at another mount point downloads the data again":

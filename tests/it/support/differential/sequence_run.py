@@ -22,7 +22,7 @@ RESULTS = "runs/job"
 
 def initial_objects():
     keys = [f"set/train/{number}" for number in range(3)]
-    keys += [f"{RESULTS}/{name}" for node in range(2) for name in (f"log-{node}", f"first-{node}", f"best-{node}/model")]
+    keys += [f"{RESULTS}/{name.format(node)}" for node in range(2) for name in ("log-{}", "first-{}", "best-{}/model")]
     return {key: make_bytes(20_000, key) for key in keys}
 
 
