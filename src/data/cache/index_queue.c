@@ -91,6 +91,7 @@ size_t index_queue_take(struct index_queue *q, struct index_op **ops, size_t max
         zc_list_each (struct index_op, op, &range->ops, link) {
             if (n == max)
                 return n;
+            op->taken = true;
             ops[n++] = op;
         }
         zc_list_del(&range->link);

@@ -26,8 +26,9 @@ struct index_op {
     struct zc_list link; /* in index_range.ops */
     struct zc_digest id;
     enum op_kind kind;
-    uint32_t number; /* chunk or page */
-    uint32_t extra;  /* bytes that follow */
+    uint32_t number;     /* chunk or page */
+    uint32_t extra : 31; /* bytes that follow */
+    uint32_t taken : 1;  /* index_queue_take has returned it, so the writer may be reading it */
     uint32_t seen;
     uint64_t sequence;
     struct zc_digest sum;

@@ -2,7 +2,7 @@
 /* Stamps in the index. A stamp is stored like a listing with one page, which holds a wall-clock time
  * (i64, ns, little-endian). Every release therefore accepts the record, and when the index drops all
  * listings, the stamps go with them. */
-#include "data/cache/index.h"
+#include "data/cache/index_priv.h"
 
 #include <endian.h>
 #include <errno.h>
@@ -10,8 +10,15 @@
 
 int index_put_stamp(struct zc_index *x, struct zc_digest key)
 {
+    pthread_mutex_lock(&x->lock);
     uint64_t le = htole64((uint64_t)zc_wall_ns());
-    return index_put_listing(x, key, 0, &le, sizeof(le));
+    /* Updating a queued stamp keeps a burst of changes in one directory from growing the queue. */
+    struct index_op *op = (struct index_op *)index_queue_previous(&x->queue, key, NULL);
+    bool updates = op && !op->taken && op->kind == OP_PUT_LISTING && op->extra == sizeof(le);
+    if (updates)
+        memcpy(op + 1, &le, sizeof(le));
+    pthread_mutex_unlock(&x->lock);
+    return updates ? 0 : index_put_listing(x, key, 0, &le, sizeof(le));
 }
 
 static int stamp_decode(void *user, uint32_t page, const void *p, size_t n)

@@ -6,7 +6,7 @@
 
 bool zc_cache_is_kept(const struct zc_cache *c)
 {
-    return c->keep || c->store->adopted;
+    return c->keep;
 }
 
 void zc_cache_set_stamp(struct zc_cache *c, struct zc_digest key)
