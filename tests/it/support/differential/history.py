@@ -3,7 +3,7 @@
 
 1. A job sees the store as it was at the job's start. Only in an outage may it get an error, or miss the changes of
    another machine.
-2. A node downloads each version of a file once, as long as its cache has space."""
+2. A node downloads each version of a source's file once, as long as its cache has space."""
 
 import collections
 import os
@@ -40,7 +40,7 @@ def is_below(key, prefix):
 class History:
     def __init__(self):
         self.versions = collections.defaultdict(lambda: [(None, None)])  # key -> [(bytes or None, node or None)]
-        self.downloads = collections.Counter()  # (node, key, ETag)
+        self.downloads = collections.Counter()  # (node, key, (ETag, source))
 
     def record(self, objects, node=None):
         """Notes the store's current objects, whose changes a node or another client has made."""

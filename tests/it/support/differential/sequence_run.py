@@ -118,8 +118,10 @@ class SequenceRun:
     def count_download(self, request, status):
         if request.operation == "GetObject" and status in (200, 206) and not request.key.startswith("filler/"):
             node = int(re.search(r"Credential=node(\d)", request.headers["Authorization"])[1])
+            # The cache identifies a file by its source, so a source with another prefix has its own copy.
+            source = [prefix for _, prefix, _ in self.nodes[node].sources if request.key.startswith(prefix)]
             with self.proxy.lock:
-                self.history.downloads[node, request.key, request.response_headers["ETag"]] += 1
+                self.history.downloads[node, request.key, (request.response_headers["ETag"], *source)] += 1
 
     def put(self, objects):
         for key, data in objects.items():
