@@ -21,7 +21,7 @@ from support.differential.neighbours import NEIGHBOUR_CASES, NeighbourCase, judg
 from support.differential.programs import PROGRAMS
 from support.differential.reference import Reference
 from support.differential.sequence_run import SequenceRun
-from support.differential.sequences import EVENTS, draw
+from support.differential.sequences import EVENTS, NEW_MOUNT, draw
 from support.differential.trees import matches
 from support.layouts import LAYOUTS
 from support.paths import ROOT
@@ -248,9 +248,11 @@ def test_the_sequences_of_the_gate_find_the_faults_of_release_0_9(work, run_sequ
         found = [(seed, job, fault) for seed in GATE_SEQUENCES for job, fault in run_sequence(zc, seed)]
     finally:
         zc.finish()
+    # A running mount adds its frozen source again before each job that follows another client's change.
     seeds = {
         "a frozen source that is added again has its old listing":
-            {seed for seed, job, fault in found if fault.kind == "stale" and "added_again" in job.events},
+            {seed for seed, job, fault in found if fault.kind == "stale" and fault.key.startswith("set/")
+             and job.sources == "training" and not job.events & NEW_MOUNT},
         "a kept listing lacks the node's own save":
             {seed for seed, _, fault in found if fault.kind == "own_change_missing"},
         "a job at another mount point downloads the data again":
