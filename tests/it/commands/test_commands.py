@@ -59,7 +59,8 @@ def test_progress_of_warm(zc, proxy, stores, tree):
     """A bar on a terminal, as wide as that is; now and then a line in a pipe; a summary on stdout."""
     p, server = proxy
     bucket = stores.bucket(server, "tree", tree[0])
-    m = zc.mount(f"s3://{bucket}", server=server, env={"AWS_ENDPOINT_URL": p.url})
+    # Without --frozen, the warning about cached listings would follow the progress.
+    m = zc.mount(f"s3://{bucket}", "--frozen", server=server, env={"AWS_ENDPOINT_URL": p.url})
     os.listdir(m.join("many"))
     p.delay(190)  # 30 files one after the other: longer than the five seconds between two lines
     results = {}
