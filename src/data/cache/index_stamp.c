@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stamps in the index. A stamp is stored like a listing with one page, which holds a wall-clock time
- * (i64, ns, little-endian). Every release therefore accepts the record, and when the index drops all
- * listings, the stamps go with them. */
+/* Stamps in the index. A stamp is stored like a listing with one page, which holds a wall-clock
+ * time (i64, ns, little-endian). Every release therefore accepts the record, and when the index
+ * drops all listings, the stamps go with them. */
 #include "data/cache/index_priv.h"
 
 #include <endian.h>

@@ -219,8 +219,8 @@ struct vfs_dir {
 
     /* The greatest age and earliest origin of the current listing's cached pages; 0: none. */
     int64_t list_age_ns, list_oldest_ns;
-    /* When the store was asked for the listing in progress, and for the last complete one. 0: before
-     * this daemon started. */
+    /* When the store was asked for the listing in progress, and for the last complete one. 0:
+     * before this daemon started. */
     int64_t list_asked_ns, listed_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */
 

@@ -69,7 +69,7 @@ static bool persist_is_usable(const struct vfs_dir *d, int64_t wall_ns, bool in_
     return in_outage && inherits && wall_ns > vfs_last_stamp_ns(d);
 }
 
-/* Reads only the listing's time, because loading an unusable listing would replace newer entries. */
+/* Reads only the time, because loading an unusable listing would replace newer entries. */
 static int persist_peek(void *user, uint32_t page, const void *p, size_t n)
 {
     return vfs_page_time(p, n, user) < 0 ? -EBADMSG : 1;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Change stamps, which keep a persisted listing from undoing the changes that were made through this
- * cache. */
+/* Change stamps, which keep a persisted listing from undoing the changes that were made through
+ * this cache. */
 #ifndef ZC_VFS_CHANGE_STAMPS_H
 #define ZC_VFS_CHANGE_STAMPS_H
 

@@ -35,8 +35,8 @@ struct zc_digest vfs_listing_key(const struct vfs_dir *d); /* the key of d's per
 bool vfs_keeps_listing(const struct zc_vfs *v, const struct vfs_dir *d);
 void vfs_persist(struct zc_vfs *v, struct vfs_dir *d); /* without locks; d must be pinned */
 /* Loads d's listing from the cache index. With `any`, which is for outages, it also accepts
- * an earlier mount's listing that lacks no local change (change_stamps.h). Returns false if there is
- * no usable listing. Under d->lock. */
+ * an earlier mount's listing that lacks no local change (change_stamps.h). Returns false if there
+ * is no usable listing. Under d->lock. */
 bool vfs_restore(struct zc_vfs *v, struct vfs_dir *d, bool any);
 /* Loads a directory's listing from the source's snapshot. 0, -ENOMEM, or -EIO if the snapshot is
  * damaged. */
