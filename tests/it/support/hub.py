@@ -23,6 +23,14 @@ def contents(path):
     return {name: pathlib.Path(path, name).read_bytes() for name in files_below(str(path))}
 
 
+def plant_commit(cache, name, files):
+    """Gives a client's own cache a commit of a model that the Hub does not have."""
+    top, commit = pathlib.Path(cache, "models--" + name.replace("/", "--")), "1" * 40
+    for path, data in {"refs/main": commit.encode(), **{f"snapshots/{commit}/{n}": d for n, d in files.items()}}.items():
+        (top / path).parent.mkdir(parents=True, exist_ok=True)
+        (top / path).write_bytes(data)
+
+
 def rate_limit(seconds):
     return Foreign(429, "", (("RateLimit", f'"resolvers";r=0;t={seconds}'),))
 

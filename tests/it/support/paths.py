@@ -2,6 +2,7 @@
 """Locations of the source tree and of the programs that tests use."""
 
 import functools
+import glob
 import os
 import shlex
 import subprocess
@@ -27,6 +28,12 @@ def cover(directory, source="-t tmpfs none", keep=()):
 def python_of(folder):
     """One that has packages which tests/servers/install put there."""
     return os.path.join(s3.CACHE, folder, "bin/python")
+
+
+def libraries_of(folder):
+    """Returns the entry of PYTHONPATH that gives another Python those packages."""
+    [found] = glob.glob(os.path.join(s3.CACHE, folder, "lib/python3*/site-packages"))
+    return found
 
 
 def faketime_library():

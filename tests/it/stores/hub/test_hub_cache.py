@@ -4,15 +4,16 @@
 import os
 import pathlib
 import subprocess
+import sys
 
 import pytest
 from servers.hub import Filled
 from support.data import MIB, make_bytes
-from support.hub import contents
+from support.hub import contents, plant_commit
 from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.kubelet import Node
 from support.loopback import Nodes
-from support.paths import python_of
+from support.paths import libraries_of, python_of
 from support.upgrade import upgrade
 from support.zcache import settle, wait_for
 
@@ -168,7 +169,7 @@ def test_the_kernel_view_shows_the_layout(zc, hub, options):
         upgrade(m)
 
 
-def test_run_sets_the_clients_variables_unless_the_user_has(zc, hub):
+def test_run_sets_the_clients_variables(zc, hub):
     commit = hub.commit(NAME, FILES)
     point, cache = zc.place()
     config = pathlib.Path(zc.work, "zcache.conf")
@@ -177,14 +178,34 @@ def test_run_sets_the_clients_variables_unless_the_user_has(zc, hub):
     def run(words, *command, **variables):
         env = {"HF_ENDPOINT": hub.url, "HF_HUB_CACHE": "", "HF_HUB_OFFLINE": ""} | variables
         r = zc.ok("run", "--cache-dir", cache, *words, point, "--", *command, env=env)
-        return r.stdout.strip(), "HF_HUB_CACHE is" in r.stderr
+        return r.stdout.strip(), "HF_HUB_CACHE" in r.stderr
 
     named, show = ["--hub-cache", SOURCE], ["sh", "-c", 'echo "$HF_HUB_CACHE,$HF_HUB_OFFLINE,$HF_HOME"']
     assert run(named, python_of("hub-client"), "-c", FIND, NAME) == (f"{point}/{DIRECTORY}/snapshots/{commit}", False)
     assert run(["--config", config], *show) == (f"{point}/hub,1,", False)
     assert run(named, *show, HF_HUB_CACHE=point + "/", HF_HUB_OFFLINE="0") == (f"{point}/,0,", False)
-    assert run(named, *show, HF_HUB_CACHE="/elsewhere") == ("/elsewhere,1,", True)
+    assert run(named, *show, HF_HUB_CACHE="/elsewhere") == (f"{point},1,", True)
     assert run([SOURCE], *show) == (",,", False)
+    assert run([SOURCE], *show, HF_HUB_CACHE="/elsewhere") == ("/elsewhere,,", False)
+    two = ["--hub-cache", f"/a/{DIRECTORY}={SOURCE}", f"/b/{DIRECTORY}={SOURCE}"]
+    assert run(two, *show) == (f"{point}/a,1,", True)
+    assert run(two, *show, HF_HUB_CACHE=point + "/b") == (f"{point}/b,1,", True)
+
+
+@pytest.mark.parametrize("variable", ["HF_HUB_CACHE", "HUGGINGFACE_HUB_CACHE", "TRANSFORMERS_CACHE", "HF_HOME",
+                                      "PYTORCH_TRANSFORMERS_CACHE", "PYTORCH_PRETRAINED_BERT_CACHE", "XDG_CACHE_HOME"])
+def test_transformers_4_loads_the_mounted_commit_despite_the_users_own_cache(zc, hub, variable):
+    commit = hub.commit(NAME, FILES)
+    own = pathlib.Path(zc.work, "own")
+    plant_commit(own / "huggingface/hub", NAME, dict.fromkeys(FILES, b"another commit"))
+    value = own / {"XDG_CACHE_HOME": "", "HF_HOME": "huggingface"}.get(variable, "huggingface/hub")
+    env = {"HF_ENDPOINT": hub.url, "PYTHONPATH": libraries_of("examples"), "USE_TORCH": "0", variable: str(value)}
+    job = [sys.executable, "-c", f"from transformers.utils import *; print(cached_file('{NAME}', 'config.json'))"]
+    assert subprocess.check_output(job, env=env | {"HF_HUB_OFFLINE": "1"}, text=True).startswith(str(own))
+    point, cache = zc.place()
+    r = zc.ok("run", "--cache-dir", cache, "--hub-cache", f"{SOURCE}@{commit}", point, "--", *job, env=env)
+    assert r.stdout == f"{point}/{DIRECTORY}/snapshots/{commit}/config.json\n"
+    assert (f"changes {variable} from '{value}'" in r.stderr) == (value.name == "hub")
 
 
 def test_a_volume_is_the_models_directory_in_the_clients_cache(zc, hub):
