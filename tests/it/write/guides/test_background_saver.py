@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from support.data import MIB
 from support.guides import Guide
-from support.paths import ROOT, python_of
+from support.paths import ROOT, libraries_of, python_of
 from support.recorded_bucket import BUSY, DENIED, recorded_bucket  # noqa: F401
 from support.zcache import HANG_S, wait_for
 
@@ -310,18 +310,34 @@ assert newest_checkpoint(".") and in_lockstep and "torch" not in sys.modules"""
     subprocess.run([sys.executable, "-Bc", script], cwd=tmp_path, env={"PYTHONPATH": SOURCE.parents[1]}, check=True)
 
 
-def test_the_guides_safetensors_save_returns_while_the_store_is_silent(bucket):
-    """The current safetensors is installed without PyTorch, so its functions for NumPy stand in."""
+# Has tied weights, a tensor that is not contiguous, and a scalar.
+TIED_MODEL = """
+import sys, torch
+def new_model():
+    layers = torch.nn.Embedding(512, 512), torch.nn.Linear(512, 512), torch.nn.Conv2d(3, 4, 3), torch.nn.BatchNorm2d(4)
+    layers[1].weight = layers[0].weight
+    return torch.nn.Sequential(*layers).to(memory_format=torch.channels_last)
+directory, model = sys.argv[1], new_model()
+"""
+RESTORE = """\
+    print("training continues", flush=True)
+restored = new_model()
+restored.load_state_dict(safetensors.torch.load_file(zcache.newest_checkpoint(directory, suffix=".safetensors")))
+assert all(map(torch.equal, restored.state_dict().values(), model.state_dict().values()))
+"""
+
+
+@pytest.mark.parametrize("release", ["debian", pytest.param("current", marks=pytest.mark.full)])
+def test_the_guides_safetensors_save_returns_while_the_store_is_silent(bucket, release):
     [recipe] = [block for block in Guide("saving").blocks("python") if "safetensors" in block]
-    script = ("import numpy, sys, types\ndirectory, tensors = sys.argv[1], {'weights': numpy.arange(1 << 20)}\n"
-              "model = types.SimpleNamespace(state_dict=lambda: tensors)\n" + recipe.replace(".torch", ".numpy") +
-              "    print('training continues', flush=True)\n"
-              "loaded = safetensors.numpy.load_file(zcache.newest_checkpoint(directory, suffix='.safetensors'))\n"
-              "assert (loaded['weights'] == tensors['weights']).all()\n")
-    command = [python_of("writers"), "-Bc", script, Path(bucket.mount(), "run")]
+    python, libraries = (sys.executable, [libraries_of("examples")]) if release == "debian" else (
+        python_of("writers-full"), [])
+    env = {"PYTHONPATH": ":".join([str(SOURCE.parents[1]), *libraries])}
+    command = [python, "-Bc", TIED_MODEL + recipe + RESTORE, Path(bucket.mount(), "run")]
     with silent_uploads(bucket) as arrived:
-        job = subprocess.Popen(command, env={"PYTHONPATH": SOURCE.parents[1]}, stdout=subprocess.PIPE, text=True)
-        assert arrived.wait(HANG_S) and select.select([job.stdout], [], [], HANG_S)[0]
+        job = subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True)
+        wait_for(lambda: arrived.is_set() or job.poll() is not None, 600)
+        assert select.select([job.stdout], [], [], HANG_S)[0]
         assert job.stdout.readline() == "training continues\n" and not bucket.contents()
     job.communicate()
     assert job.returncode == 0 and list(bucket.contents()) == ["run/checkpoint-000000001.safetensors"]
