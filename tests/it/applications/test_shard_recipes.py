@@ -12,7 +12,8 @@ from unittest import mock
 
 import pytest
 from servers import s3
-from support.paths import ROOT, python_of
+from support.guides import Guide
+from support.paths import ROOT, libraries_of, python_of
 from support.ranks import environment
 
 # Nine shards of 3 to 35 samples. Each sample has its own label.
@@ -71,6 +72,28 @@ def test_two_ranks_keep_their_uneven_shards_and_train_like_one_process(zc, suffi
         assert set(epoch["labels"][0]) == set(epochs[0]["labels"][0]), "a shard moved to another rank"
     assert len(set(epochs[0]["steps"])) == 2, "the ranks need no lockstep"
     assert len({tuple(epoch["labels"][0]) for epoch in epochs}) == 3, "an epoch repeats its order"
+
+
+WRITE_MDS = """
+import streaming, sys
+samples = [{"n": n, "text": f"sample {n}" * 50} for n in range(300)]
+with streaming.MDSWriter(out="shards/mds", columns={"n": "int", "text": "str"}, compression=sys.argv[1] or None,
+                         size_limit=1 << 15) as writer:
+    for sample in samples:
+        writer.write(sample)
+"""
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("compression", ["zstd", ""], ids=["zstd", "plain"])
+def test_mosaicml_streaming_reads_every_sample_from_a_read_only_mount(zc, compression):
+    Path(zc.work, "shards").mkdir()
+    mount = zc.mount(f"file://{zc.work}/shards", "--metadata-ttl", "minimal")
+    guide = Guide("shards", {"/mnt/data": mount.path, "/scratch": zc.work + "/scratch"})
+    [recipe] = [block for block in guide.blocks("python") if "StreamingDataset" in block]
+    script = WRITE_MDS + recipe + "assert data.num_shards > 1 and sorted(data, key=lambda s: s['n']) == samples"
+    subprocess.run([python_of("writers-full"), "-c", script, compression], cwd=zc.work, check=True,
+                   env={**zc.env, "PYTHONPATH": libraries_of("mosaic")})
 
 
 @pytest.mark.nightly
