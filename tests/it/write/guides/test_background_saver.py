@@ -327,10 +327,10 @@ assert all(map(torch.equal, restored.state_dict().values(), model.state_dict().v
 """
 
 
-@pytest.mark.parametrize("release", ["debian", pytest.param("current", marks=pytest.mark.full)])
-def test_the_guides_safetensors_save_returns_while_the_store_is_silent(bucket, release):
+@pytest.mark.parametrize("pytorch", ["debian", pytest.param("current", marks=pytest.mark.full)])
+def test_the_guides_safetensors_save_returns_while_the_store_is_silent(bucket, pytorch):
     [recipe] = [block for block in Guide("saving").blocks("python") if "safetensors" in block]
-    python, libraries = (sys.executable, [libraries_of("examples")]) if release == "debian" else (
+    python, libraries = (sys.executable, [libraries_of("examples")]) if pytorch == "debian" else (
         python_of("writers-full"), [])
     env = {"PYTHONPATH": ":".join([str(SOURCE.parents[1]), *libraries])}
     command = [python, "-Bc", TIED_MODEL + recipe + RESTORE, Path(bucket.mount(), "run")]
