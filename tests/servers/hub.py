@@ -126,7 +126,7 @@ class Request(BaseHTTPRequestHandler):
     def serve(self):
         path, _, query = self.path.partition("?")
         self.query = dict(parse_qsl(query))
-        self.rfile.read(int(self.headers["Content-Length"] or 0))
+        self.body = self.rfile.read(int(self.headers["Content-Length"] or 0))
         self.page = int(self.query.get("cursor", 0)) // self.hub.page_size if "/tree/" in path else None
         self.token = (self.headers["Authorization"] or "").removeprefix("Bearer ")
         route = RESOLVE_CACHE.fullmatch(path) or API.fullmatch(path) or RESOLVE.fullmatch(path)
