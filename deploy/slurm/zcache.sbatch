@@ -15,6 +15,8 @@ into one cache. OPTIONS and SOURCEs are those of 'zcache mount'.
 EOF
 }
 
+# The functions declare their variables with +x, so that the command inherits the user's variables of the same names.
+
 # Prints the processes of a step that get Slurm's signals: "task" or "all".
 signalled_processes() {
     local settings
@@ -42,9 +44,11 @@ await() {
 }
 
 # Runs `zcache run`, so that its command gets Slurm's signals without duplicates. This shell stays to clean up.
+# $1 is the result of signalled_processes.
 supervise() {
-    local signal pid status signals=(HUP INT QUIT TERM USR1 USR2 ALRM URG XCPU)
-    if [ "$JOB_SIGNALLED" = all ]; then
+    local +x signalled=$1 interrupted='' signal='' pid='' status='' signals=(HUP INT QUIT TERM USR1 USR2 ALRM URG XCPU)
+    shift
+    if [ "$signalled" = all ]; then
         trap : "${signals[@]}"
         zcache run --no-forward-signals "$@"
         status=$?
@@ -65,7 +69,8 @@ supervise() {
 }
 
 on_node() {
-    local directory=${LOCAL_DISK:-/tmp}/zcache-job-$SLURM_JOB_ID arguments=() status
+    local +x port=$1 cluster=$2 signalled=$3 directory=${LOCAL_DISK:-/tmp}/zcache-job-$SLURM_JOB_ID arguments=()
+    shift 3
     # A requeued job keeps its ID, and takes over the directory with its predecessor's unsent files.
     [ -d "$directory" ] || mkdir -m 700 "$directory" || return
     if [ -L "$directory" ] || [ ! -O "$directory" ]; then
@@ -73,23 +78,66 @@ on_node() {
         return 1
     fi
     export DATA=$directory/data
-    (umask 077 && echo "$JOB_KEY" >"$directory/key")
-    unset JOB_KEY
+    (umask 077 && echo "$ZCACHE_JOB_KEY" >"$directory/key")
+    unset ZCACHE_JOB_KEY
     while [ "$1" != -- ]; do
         arguments+=("$1")
         shift
     done
 
     # The command may be a builtin of bash, or a script without "#!".
-    supervise --cache-dir "$directory/cache" --log-directory "$directory" --cluster-key "$directory/key" \
-        --bind "[::]:$JOB_PORT" "$JOB_CLUSTER" --drain-time 0 "${arguments[@]}" "$DATA" \
+    supervise "$signalled" --cache-dir "$directory/cache" --log-directory "$directory" --cluster-key "$directory/key" \
+        --bind "[::]:$port" "$cluster" --drain-time 0 "${arguments[@]}" "$DATA" \
         -- bash -c '"$@"' bash "${@:2}"
-    status=$?
+    local status=$?
 
     cat "$directory"/*.log >&2 2>/dev/null
     rm -f "$directory"/*.log "$directory/key" "$directory"/cache/*.node
     rmdir "$DATA" "$directory/cache" "$directory" 2>/dev/null # unsent files stay
     return "$status"
+}
+
+run_step() {
+    # Each job has its own key and its own two ports, so jobs can share a node.
+    local +x port=$((20000 + SLURM_JOB_ID % 5000 * 2)) cluster='' signalled='' interrupted='' signal=''
+    ZCACHE_JOB_KEY=$(head -c 32 /dev/urandom | base64)
+    export ZCACHE_JOB_KEY
+    cluster=--join=$(scontrol show hostnames | head -n 3 | sed "s/$/:$port/" | paste -sd ,)
+    if [[ $SLURM_JOB_NUM_NODES = 1 && $* != *--join* ]]; then
+        cluster=--advertise=127.0.0.1 # There is no other node to miss.
+    fi
+    signalled=$(signalled_processes) || return
+
+    # The job ends with this shell, which must therefore outlast the command's last save. srun kills its tasks if it
+    # gets SIGTERM, so it leaves this process group unless it has a terminal, and scancel passes signals on instead.
+    local +x forwarded=(TERM USR1 USR2 ALRM URG XCPU) detach=''
+    if [ "${ENVIRONMENT-}" = BATCH ]; then
+        forwarded+=(HUP INT QUIT) detach=setsid
+    fi
+    # The last task of an array has the array's ID, which scancel would take for all tasks.
+    local +x job=${SLURM_ARRAY_TASK_ID:+${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID}
+    trap 'interrupted=yes' HUP INT QUIT
+    for signal in "${forwarded[@]}"; do
+        # Slurm itself signals a job that it requeues, and scancel would retry on that job until SIGKILL.
+        # shellcheck disable=SC2064
+        trap "interrupted=yes; scancel --signal=$signal --state=RUNNING ${job:-$SLURM_JOB_ID} 2>/dev/null" "$signal"
+    done
+    # The command stands for all tasks of its node, so srun must not see the share of one. For the same reason, srun
+    # gets no --cpus-per-task, which implies --exact.
+    local +x for_srun=() for_command=() share='' gpus=''
+    if [[ ! ${SLURM_TASKS_PER_NODE:-1} =~ ^1(\(x[0-9]+\))?$ ]]; then
+        for share in SLURM_{CPUS,GPUS,TRES}_PER_TASK SRUN_CPUS_PER_TASK; do
+            [ -z "${!share}" ] || for_srun+=(-u "$share") for_command+=("$share=${!share}")
+        done
+        # A step that requests no GPUs inherits the job's number for one task.
+        if [[ $SLURM_GPUS_PER_TASK && $SLURM_GPUS_ON_NODE && $SLURM_TASKS_PER_NODE != *,* ]]; then
+            gpus=--gpus-per-node=$SLURM_GPUS_ON_NODE
+        fi
+    fi
+    (trap - INT QUIT && exec $detach env "${for_srun[@]}" srun --export=ALL --ntasks="$SLURM_JOB_NUM_NODES" \
+        --ntasks-per-node=1 ${gpus:+"$gpus"} env "${for_command[@]}" ${UNSHARE:+unshare -Urm} \
+        bash -c "$(declare -f await supervise on_node)"'; on_node "$@"' bash "$port" "$cluster" "$signalled" "$@") <&0 &
+    await $!
 }
 
 has_command() {
@@ -110,30 +158,4 @@ if ! has_command "$@"; then
     usage >&2
     exit 2
 fi
-# Each job has its own key and its own two ports, so jobs can share a node.
-JOB_KEY=$(head -c 32 /dev/urandom | base64)
-JOB_PORT=$((20000 + SLURM_JOB_ID % 5000 * 2))
-JOB_CLUSTER=--join=$(scontrol show hostnames | head -n 3 | sed "s/$/:$JOB_PORT/" | paste -sd ,)
-if [[ $SLURM_JOB_NUM_NODES = 1 && $* != *--join* ]]; then
-    JOB_CLUSTER=--advertise=127.0.0.1 # There is no other node to miss.
-fi
-JOB_SIGNALLED=$(signalled_processes) || exit
-export JOB_KEY JOB_PORT JOB_CLUSTER JOB_SIGNALLED
-
-# The job ends with this shell, which must therefore outlast the command's last save. srun kills its tasks if it
-# gets SIGTERM, so it leaves this process group unless it has a terminal, and scancel passes signals on instead.
-forwarded=(TERM USR1 USR2 ALRM URG XCPU) detach=
-if [ "${ENVIRONMENT-}" = BATCH ]; then
-    forwarded+=(HUP INT QUIT) detach=setsid
-fi
-# The last task of an array has the array's ID, which scancel would take for all tasks.
-job=${SLURM_ARRAY_TASK_ID:+${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID}
-trap 'interrupted=yes' HUP INT QUIT
-for signal in "${forwarded[@]}"; do
-    # shellcheck disable=SC2064
-    trap "interrupted=yes; scancel --signal=$signal ${job:-$SLURM_JOB_ID} 2>/dev/null" "$signal"
-done
-(trap - INT QUIT && exec $detach srun --export=ALL --ntasks="$SLURM_JOB_NUM_NODES" --ntasks-per-node=1 \
-    --cpus-per-task="${SLURM_CPUS_PER_TASK:-1}" ${UNSHARE:+unshare -Urm} \
-    bash -c "$(declare -f await supervise on_node)"'; on_node "$@"' bash "$@") <&0 &
-await $!
+run_step "$@"

@@ -132,7 +132,7 @@ def test_signals_to_the_batch_shell_reach_only_its_own_command(submit, bucket, w
         assert int(job.stdout.readline()) == number
     job.send_signal(signal.SIGXCPU)
     assert result(job) == ("", signal.SIGXCPU)
-    assert Path(work, "scancel").read_text().splitlines()[0] == f"--signal=USR1 {name}"
+    assert Path(work, "scancel").read_text().splitlines()[0] == f"--signal=USR1 --state=RUNNING {name}"
 
 
 def test_a_job_on_one_node_is_healthy(submit, bucket):

@@ -6,6 +6,7 @@ Each of the two nodes has its own network, host name and mounts. The controller 
 import json
 import os
 import pathlib
+import re
 import shlex
 import shutil
 import subprocess
@@ -34,6 +35,11 @@ SlurmdSpoolDir={top}/%n/spool
 SlurmctldPidFile={top}/slurmctld.pid
 SlurmdPidFile={top}/%n/slurmd.pid
 ProctrackType=proctrack/linuxproc
+TaskPlugin=task/affinity
+SelectType=select/cons_tres
+SelectTypeParameters=CR_Core_Memory
+DefMemPerCPU=100
+GresTypes=gpu
 PreemptType=preempt/partition_prio
 PreemptMode=REQUEUE
 KillWait=120
@@ -42,7 +48,7 @@ MpiDefault=none
 MailProg=/bin/true
 ReturnToService=2
 SlurmdParameters=config_overrides
-NodeName=node[0-1] CPUs=1
+NodeName=node[0-1] Sockets=1 CoresPerSocket=2 ThreadsPerCore=1 RealMemory=2000 Gres=gpu:2
 PartitionName=all Nodes=ALL Default=YES
 PartitionName=urgent Nodes=ALL PriorityTier=2
 """
@@ -70,6 +76,7 @@ class Slurm:
         for program in "munged", "slurmctld", "slurmd", "sbatch":
             assert shutil.which(program, path=self.env["PATH"]), f"{program} is missing: run scripts/setup --full"
         (self.top / "slurm.conf").write_text(CONFIGURATION.format(top=self.top))
+        (self.top / "gres.conf").write_text("Name=gpu File=/dev/null\nName=gpu File=/dev/zero\n")
         machines = {"head": "store", **{name: i for i, name in enumerate(NODES)}}
         (self.top / "hosts").write_text("".join(f"{self.net.address(i)} {name}\n" for name, i in machines.items()))
         subprocess.run(["mknod", "-m", "666", self.top / "fuse", "c", "10", "229"], check=True)
@@ -204,6 +211,71 @@ def test_a_failed_command_or_mount_fails_the_job(slurm, source, script):
     assert slurm.finish(slurm.submit(1, source, script)) == "FAILED"
 
 
+# Records what a task has got. Only Slurm knows the step's memory, because the nodes have no cgroups.
+RESOURCES = """
+import json, os, re, subprocess
+job, task = os.environ["SLURM_JOB_ID"], os.environ["SLURM_PROCID"]
+step = subprocess.check_output(["scontrol", "show", "step", f"{job}.{os.environ['SLURM_STEP_ID']}"], text=True)
+with open(f"task-{job}-{task}.json", "w") as file:
+    json.dump({"node": os.uname().nodename, "processors": list(os.sched_getaffinity(0)), "environment": {**os.environ},
+               "step": dict(re.findall(r"([a-z/]+)=([^,]+)", re.search(r"TRES=(.*)", step)[1]))}, file)
+"""
+ONE_TASK_PER_NODE = ["", "--exclusive", "--exclusive --mem=0", "--exclusive --cpus-per-task=1", "--cpus-per-task=2",
+                     "--mincpus=2", "--cpus-per-task=2 --mem-per-cpu=300", "--mem=700", "--gres=gpu:2 --exclusive",
+                     "--gpus-per-node=1 --cpus-per-gpu=2", "--gpus-per-node=2 --mem-per-gpu=400",
+                     "--gpus-per-task=2 --ntasks=2 --cpus-per-task=2", "--exclusive --hint=nomultithread",
+                     "--exclusive --export=ALL,SRUN_CPUS_PER_TASK=1"]
+TWO_TASKS_PER_NODE = ["--ntasks-per-node=2", "--ntasks-per-node=2 --cpus-per-task=1 --mem-per-cpu=300",
+                      "--ntasks-per-node=2 --gres=gpu:2", "--ntasks-per-node=2 --gpus-per-task=1",
+                      "--ntasks-per-node=2 --cpus-per-task=1 --export=ALL,SRUN_CPUS_PER_TASK=1"]
+# These differ between any two jobs, or describe the shells.
+VOLATILE = re.compile(r"SLURM_(JOB_?ID|JOB_NAME|TASK_PID|.*_PORTS?)|SHLVL|_")
+
+
+def resources(slurm, job):
+    """Returns the records of a job's tasks, and the resources of each node's tasks together."""
+    assert slurm.finish(job) == "COMPLETED"
+    tasks = [json.loads(path.read_text()) for path in sorted(slurm.top.glob(f"home/task-{job}-*.json"))]
+    totals = {node: set() for node in NODES}
+    for task in tasks:
+        gpus = task["environment"].get("CUDA_VISIBLE_DEVICES", "").split(",")
+        totals[task["node"]] |= {*task["processors"], *task["step"].items(), *(f"gpu{gpu}" for gpu in gpus)}
+    return tasks, totals
+
+
+@pytest.mark.parametrize("options", ONE_TASK_PER_NODE + TWO_TASKS_PER_NODE)
+def test_the_command_gets_the_resources_and_environment_of_a_plain_srun(slurm, options):
+    """The user's environment also has every name that the script uses for a variable."""
+    script = (slurm.top / "home/zcache.sbatch").read_text()
+    names = set(re.findall(r"\b([a-z_]+)(?:\+?=| in )", script)) | {"JOB_KEY", "JOB_PORT"}
+    sbatch = ["env", *(f"{name}=mine" for name in names), "sbatch", "--parsable", "--nodes=2", "--ntasks-per-node=1",
+              *options.split()]
+    command = ["/usr/bin/python3", "-ISc", RESOURCES]
+    plain, expected = resources(slurm, slurm.run(*sbatch, "--wrap", shlex.join(["srun", *command])))
+    cached, actual = resources(slurm, slurm.run(*sbatch, "zcache.sbatch", "s3://data", "--", *command))
+    assert actual == expected, (actual, expected)
+    assert len(cached) == len(NODES)
+    for ours, theirs in zip(cached, plain):
+        changed = {name for name, _ in ours["environment"].items() ^ theirs["environment"].items()
+                   if not VOLATILE.fullmatch(name)}
+        if options in TWO_TASKS_PER_NODE:
+            changed = {name for name in changed if not re.match("SLURM(?!.*_PER_TASK)|.*_DEVICE|ZE_AFFINITY", name)}
+        assert changed == {"DATA"}, sorted(changed)
+
+
+@pytest.mark.parametrize("options", [[], ["--array=1"]], ids=["job", "array"])
+def test_a_requeued_job_frees_its_nodes_when_its_command_has_exited(slurm, options):
+    """scancel retries for 95 seconds if it is to signal a job that is being requeued."""
+    job = slurm.run("sbatch", "--parsable", "--nodes=2", "--output=slurm-%A.out", *options, "zcache.sbatch",
+                    "s3://data", "--", "sh", "-c", "echo is training; exec sleep 1000")
+    wait_for(lambda: slurm.output(job).count("is training") == 2)
+    slurm.run("scontrol", "requeuehold", job)
+    wait_for(lambda: slurm.run("sinfo", "--noheader", "--format=%D %t") == "2 idle", 80, 0.3,
+             message="the nodes are still blocked")
+    slurm.run("scancel", job)
+    assert slurm.finish(job) == "CANCELLED"
+
+
 # Saves three seconds after SIGTERM, by when an unprotected mount would be gone, and counts its signals.
 PREEMPTED = """#!/usr/bin/python3 -u
 import os, pathlib, signal
@@ -239,7 +311,7 @@ def test_a_preempted_job_saves_and_resumes_after_its_requeue(slurm):
     slurm.run("scancel", "--signal=USR1", job)
     wait_for(lambda: slurm.output(job).count("got SIGUSR1") == 2)
 
-    slurm.run("srun", "--partition=urgent", "--nodes=2", "true")
+    slurm.run("srun", "--partition=urgent", "--exclusive", "--nodes=2", "true")
     print(slurm.output(job))
     for name in NODES:
         assert pathlib.Path(slurm.store.data, f"my-bucket/runs/{name}/last.pt").read_text() == "SIGUSR1 SIGTERM"
