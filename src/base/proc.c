@@ -42,6 +42,15 @@ uint64_t zc_proc_number(const char *path, const char *name)
     return 0;
 }
 
+bool zc_proc_has_signal(pid_t pid, const char *mask, int sig)
+{
+    char field[16];
+    snprintf(field, sizeof(field), "\n%s:", mask);
+    zc_autofree char *status = zc_proc_text("/proc/%d/status", (int)pid);
+    const char *line = status ? strstr(status, field) : NULL;
+    return line && strtoull(line + strlen(field), NULL, 16) >> (sig - 1) & 1;
+}
+
 pid_t zc_proc_next(DIR **all)
 {
     for (const struct dirent *e; *all && (e = readdir(*all));) {

@@ -17,6 +17,9 @@ char *zc_proc_text(const char *fmt, ...) ZC_PRINTF(1, 2);
  * line. */
 uint64_t zc_proc_number(const char *path, const char *name);
 
+/* Returns true if a signal mask of /proc/PID/status, such as "SigIgn", contains the signal. */
+bool zc_proc_has_signal(pid_t pid, const char *mask, int sig);
+
 /* Returns the next process ID from *all, the result of opendir("/proc"), which may be NULL. After
  * the last process it closes *all and returns 0. */
 pid_t zc_proc_next(DIR **all);

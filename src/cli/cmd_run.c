@@ -7,6 +7,7 @@
  */
 #include "cli/cli.h"
 #include "cli/run_daemons.h"
+#include "cli/run_helpers.h"
 #include "cli/run_hub.h"
 #include "cli/run_orphans.h"
 #include "cli/run_signals.h"
@@ -65,6 +66,7 @@ struct run {
     int fatal_signal;  /* the signal that has ended the job, or 0 */
     unsigned n_sigterms;
     struct run_orphans orphans;
+    struct run_helpers helpers;
     int64_t progress_ns; /* of the last line about uploads */
 };
 
@@ -304,8 +306,11 @@ static bool run_watch_orphans(struct run *run)
 {
     bool lingers = run_serves_writers(run) && zc_now_ns() - run->exited_ns < run->linger_ns;
     bool found = run_orphans_find(&run->orphans, &run->daemons, lingers);
-    if (run->forwards)
+    if (run->forwards) {
+        run_helpers_protect_ranks(&run->helpers, &run->orphans);
         run_orphans_forward(&run->orphans);
+        run_helpers_stop(&run->helpers, &run->orphans, run->daemons.report.point);
+    }
     return found;
 }
 
@@ -409,6 +414,8 @@ static void run_supervise_command(struct run *run)
         }
         if (run_wait(run, RUN_POLL_MS, &info) && run->forwards) {
             run_orphans_note_detached(&run->orphans, run->child);
+            if (info.ssi_signo == SIGTERM && (pid_t)info.ssi_pid != run->child)
+                run_helpers_record(&run->helpers, run->child, &run->orphans.detached);
             run_signals_forward(&info, run->child);
         }
     }
@@ -430,7 +437,7 @@ static int run_command(struct run *run)
     run->exited_ns = zc_now_ns();
     int sig = run->fatal_signal = WIFSIGNALED(run->child_status) ? WTERMSIG(run->child_status) : 0;
     /* A script or launcher dies of the job's signal at once, but its program still has to save. A
-     * command that has handled the signal has decided itself which processes get it. */
+     * command that has handled the signal has decided itself which ranks get it. */
     if (!run_requests_save(sig) || (run->forwards && !run->orphans.signal.ssi_signo))
         run->orphans.signal.ssi_signo = 0;
     else if (run_waits_without_limit(run, sig))
@@ -500,6 +507,7 @@ int zc_cmd_run(struct zc_cli *c)
         close(run.signals.fd);
     free(run.mount_argv);
     run_orphans_free(&run.orphans);
+    run_helpers_free(&run.helpers);
     run_signals_raise(run.fatal_signal);
     return status;
 }

@@ -86,11 +86,7 @@ void run_orphans_set_signal(struct run_orphans *o, const struct signalfd_siginfo
 /* Returns true unless a process has called setsid, or ignores SIGINT as after a script's "&". */
 static bool orphans_takes_ctrl_c(pid_t pid)
 {
-    static const char field[] = "\nSigIgn:";
-    zc_autofree char *status = zc_proc_text("/proc/%d/status", (int)pid);
-    const char *mask = status ? strstr(status, field) : NULL;
-    bool ignores = mask && strtoull(mask + strlen(field), NULL, 16) >> (SIGINT - 1) & 1;
-    return !ignores && getsid(pid) == getsid(0);
+    return !zc_proc_has_signal(pid, "SigIgn", SIGINT) && getsid(pid) == getsid(0);
 }
 
 /* Returns true if a process has lost its parent to the job's signal, and may be saving. A scheduler's
@@ -124,6 +120,16 @@ void run_orphans_forward(struct run_orphans *o)
             pids_add(&o->signalled, pid))
             run_signals_forward(&o->signal, pid);
     }
+}
+
+bool run_orphans_lacks_signal(const struct run_orphans *o, pid_t pid)
+{
+    return pids_contain(&o->awaited, pid) && !pids_contain(&o->signalled, pid);
+}
+
+void run_orphans_skip_signal(struct run_orphans *o, pid_t pid)
+{
+    pids_add(&o->signalled, pid);
 }
 
 void run_orphans_describe(const struct run_orphans *o, struct zc_buf *out)

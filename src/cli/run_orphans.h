@@ -34,6 +34,10 @@ void run_orphans_set_signal(struct run_orphans *o, const struct signalfd_siginfo
 bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool linger);
 /* Passes the job's last signal on, once, to the awaited processes that are not detached. */
 void run_orphans_forward(struct run_orphans *o);
+/* Returns true if a process is awaited, and run_orphans_forward has not signalled it. */
+bool run_orphans_lacks_signal(const struct run_orphans *o, pid_t pid);
+/* Makes run_orphans_forward treat a process as signalled. */
+void run_orphans_skip_signal(struct run_orphans *o, pid_t pid);
 /* Appends the IDs and names of the first awaited processes. */
 void run_orphans_describe(const struct run_orphans *o, struct zc_buf *out);
 

@@ -43,6 +43,9 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("output", type=Path)
     parser.add_argument("--lightning", action="store_true", help="let Lightning start a second rank")
+    parser.add_argument("--fragile", action="store_true", help="die of a SIGTERM that arrives after the training")
+    parser.add_argument("--collective", action="store_true", help="stop the other ranks without a signal")
+    parser.add_argument("--verbose", action="store_true", help="print a line after the save")
     args = parser.parse_args()
     for number in signal.SIGINT, signal.SIGHUP, signal.SIGTERM:
         signal.signal(number, lambda number, _: signals.append(number))
@@ -53,10 +56,16 @@ def main():
         else:
             train(rank)
     finally:  # Lightning raises SystemExit after SIGTERM.
+        if args.fragile:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        if args.collective:
+            Path("finish").touch()
         time.sleep(2 * rank + 1)
         args.output.mkdir(exist_ok=True)
         (args.output / f"{rank}.tmp").write_text(f"rank {rank}")
         (args.output / f"{rank}.tmp").replace(args.output / f"{rank}.pt")
+        if args.verbose:
+            os.write(1, f"rank {rank} has saved\n".encode())
 
 
 if __name__ == "__main__":

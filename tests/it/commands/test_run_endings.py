@@ -24,10 +24,24 @@ import os, subprocess, sys
 ranks = [subprocess.Popen([sys.executable, *sys.argv[1:]], env={**os.environ, "LOCAL_RANK": rank}) for rank in "01"]
 ranks[0].wait()
 """
+# Starts rank 1 and becomes rank 0, which passes SIGTERM on and exits first, as in Lightning.
+FORWARDING = """
+import os, runpy, signal, subprocess, sys
+del sys.argv[0]
+other, install = subprocess.Popen([sys.executable, *sys.argv], env={**os.environ, "LOCAL_RANK": "1"}), signal.signal
+signal.signal = lambda number, handler: install(
+    number, (lambda *arguments: (other.send_signal(number), handler(*arguments))) if callable(handler) else handler)
+runpy.run_path(sys.argv[0], run_name="__main__")
+"""
 LAUNCHERS = {
     "direct": lambda: (1, [sys.executable, TRAINER]),
     "script": lambda: (1, ["sh", "-c", '"$@"; exit', "sh", sys.executable, TRAINER]),
     "python": lambda: (2, [sys.executable, "-c", LAUNCHER, TRAINER]),
+    "forwarding": lambda: (2, [sys.executable, "-c", FORWARDING, TRAINER]),
+    "shell-forwarding": lambda: (2, ["sh", "-c", 'LOCAL_RANK=1 "$@" & one=$!; "$@" & trap "kill $! $one" TERM; '
+                                     "wait $!; wait $!", "sh", sys.executable, TRAINER]),
+    "shell-collective": lambda: (2, ["sh", "-c", 'LOCAL_RANK=1 "$@" & exec "$@"', "sh", sys.executable, TRAINER,
+                                     "--collective"]),
     "torchrun": lambda: (2, [python_of("writers-full"), "-m", "torch.distributed.run", "--nproc-per-node=2",
                              "--master-addr=127.0.0.1", f"--master-port={free_port()}", TRAINER]),
     "lightning": lambda: (2, [python_of("writers-full"), TRAINER, "--lightning"]),
@@ -58,13 +72,10 @@ def send(number, pids):
             os.kill(pid, number)
 
 
-@pytest.mark.parametrize("ending", ["success", "ctrl-c", "hang-up", "sigterm-to-one", "sigterm-to-all"])
-@pytest.mark.parametrize("launcher", ["direct", "script", "python", pytest.param("torchrun", marks=pytest.mark.full),
-                                      pytest.param("lightning", marks=pytest.mark.full)])
-def test_the_store_has_the_last_save_of_every_rank(zc, bucket, work, launcher, ending):
-    ranks, command = LAUNCHERS[launcher]()
+def end_job(zc, bucket, work, ranks, command, ending, *options):
+    """Runs a command with the argument MOUNTPOINT/run, and ends it. Returns the exit status of `zcache run`."""
     point, cache = zc.place()
-    options = ["--writable", "--cache-dir", cache, *["--no-forward-signals"] * (ending == "sigterm-to-all")]
+    options = ["--writable", "--cache-dir", cache, *options, *["--no-forward-signals"] * (ending == "sigterm-to-all")]
     env = {**zc.env, **bucket.proxy.env(), "GLOO_SOCKET_IFNAME": "lo", "OMP_NUM_THREADS": "1"}
     log, status = Path(work, "log"), Path(work, "status")
     master, slave = os.openpty()
@@ -85,7 +96,87 @@ def test_the_store_has_the_last_save_of_every_rank(zc, bucket, work, launcher, e
             send(signal.SIGKILL, job or descendants(session.pid))
             session.wait()
             print(log.read_text())
-    assert bucket.contents() == {f"run/{rank}.pt": f"rank {rank}".encode() for rank in range(ranks)}
     assert not mounts_below(point) and os.listdir(point) == []
+    return int(status.read_text())
+
+
+def saves(ranks):
+    return {f"run/{rank}.pt": f"rank {rank}".encode() for rank in range(ranks)}
+
+
+def launchers(*names):
+    return [pytest.param(name, marks=[pytest.mark.full] * (name in ("torchrun", "lightning"))) for name in names]
+
+
+@pytest.mark.parametrize("ending", ["success", "ctrl-c", "hang-up", "sigterm-to-one", "sigterm-to-all"])
+@pytest.mark.parametrize("launcher", launchers("direct", "script", "python", "torchrun", "lightning"))
+def test_the_store_has_the_last_save_of_every_rank(zc, bucket, work, launcher, ending):
+    ranks, command = LAUNCHERS[launcher]()
+    status = end_job(zc, bucket, work, ranks, command, ending)
+    assert bucket.contents() == saves(ranks)
     if ending == "success" or launcher == "direct":
-        assert status.read_text() == "0\n"
+        assert status == 0
+
+
+# How a job's script starts its launcher. "exec" is the guide's way.
+STARTS = {
+    "exec": 'exec "$@"',
+    "trap": '"$@" & trap "kill $!" TERM; wait $!; wait $!',
+    "trap-without-wait": '"$@" & trap "kill $!; exit 0" TERM; wait',
+    "killed": '"$@"; exit',
+}
+# Each runs until it gets a signal, and keeps the script's output open. The script continues once it is running.
+HELPERS = {
+    "sleep": "sleep 1000 &",
+    "loop": "while :; do sleep 1000; done &",
+    "detached": "(sleep 1000 &)",
+    "pipeline": "sleep 1000 | cat &",
+    "python": f"{sys.executable} -c 'import time; open(\"up\", \"w\"); time.sleep(1000)' & await test -e up",
+    "tensorboard": f"{python_of('writers')} -m tensorboard.main --logdir . --host 127.0.0.1 --port 0 --load_fast false "
+                   "2>board & await grep -qs Press.CTRL board",
+}
+SCRIPT = '''
+await() {{ until "$@"; do sleep 0.1; done; }}
+exec > >({tee} "$(dirname "${{@: -1}}")/log")
+{helper}
+{start}
+'''
+GUIDES_TEE = "trap '' INT HUP TERM USR1 USR2; tee"
+
+
+def terminate_script(zc, bucket, work, launcher, helper, start, tee=GUIDES_TEE):
+    """No limit ends the wait for the helper, and a second signal kills a rank. Returns the other stored files."""
+    ranks, command = LAUNCHERS[launcher]()
+    script = SCRIPT.format(tee=tee, helper=helper, start=STARTS[start])
+    command = ["bash", "-c", script, "bash", *command, "--fragile", "--verbose"]
+    status = end_job(zc, bucket, work, ranks, command, "sigterm-to-one", "--linger=indefinite")
+    stored = dict(bucket.contents())
+    assert {name: stored.pop(name, None) for name in saves(ranks)} == saves(ranks)
+    assert stored.pop("log").count(b"has saved\n") == ranks
+    if launcher == "direct" and start != "killed":
+        assert status == 0
+    return stored
+
+
+@pytest.mark.parametrize("start", STARTS)
+@pytest.mark.parametrize("launcher", launchers("direct", "forwarding", "shell-forwarding", "shell-collective",
+                                               "torchrun", "lightning"))
+def test_a_helper_ends_with_a_terminated_job_and_no_rank_loses_its_save(zc, bucket, work, launcher, start):
+    terminate_script(zc, bucket, work, launcher, HELPERS["sleep"], start)
+
+
+@pytest.mark.parametrize(("helper", "start"), [*((name, "exec") for name in list(HELPERS)[1:]), ("detached", "killed"),
+                                               ("tensorboard", "trap")])
+def test_each_kind_of_helper_ends_with_a_terminated_job(zc, bucket, work, helper, start):
+    terminate_script(zc, bucket, work, "direct", HELPERS[helper], start)
+
+
+def test_a_tee_that_would_die_of_the_signal_does_not_get_it(zc, bucket, work):
+    terminate_script(zc, bucket, work, "direct", HELPERS["sleep"], "exec", tee="tee")
+
+
+def test_a_background_copy_to_the_mount_finishes_after_a_terminated_job(zc, bucket, work):
+    """Its input ends with the helper, which `zcache run` signals after it has decided about the copy."""
+    copy = ('mkfifo input; cp input "$(dirname "${@: -1}")/copy" & exec 3>input; echo data >&3; sleep 1000 & '
+            'exec 3>&-; await test -s "$(dirname "${@: -1}")/copy"')
+    assert terminate_script(zc, bucket, work, "direct", copy, "exec") == {"copy": b"data\n"}
