@@ -52,15 +52,20 @@ static void process_read_link(pid_t pid, const char *name, char target[PATH_MAX]
     target[n > 0 ? n : 0] = '\0';
 }
 
+static bool is_pipe(const char *target)
+{
+    return strncmp(target, "pipe:", strlen("pipe:")) == 0;
+}
+
 /* Such a process, like tee, exits by itself, and a signal would discard the rest of its input. */
 static bool process_reads_pipe(pid_t pid)
 {
     char input[PATH_MAX];
     process_read_link(pid, "fd/0", input);
-    return strncmp(input, "pipe:", strlen("pipe:")) == 0;
+    return is_pipe(input);
 }
 
-/* Standard output and error do not count, because a helper may log to the mount. */
+/* Returns true if a file other than standard output and error is open for writing there. */
 static bool process_writes_below(pid_t pid, const char *point)
 {
     zc_autofree char *path = zc_text_format("/proc/%d/fd", (int)pid);
@@ -79,6 +84,13 @@ static bool process_writes_below(pid_t pid, const char *point)
     }
     closedir(fds);
     return writes;
+}
+
+static bool process_has_output(pid_t pid, const char *fd, const char *output)
+{
+    char target[PATH_MAX];
+    process_read_link(pid, fd, target);
+    return strcmp(target, output) == 0;
 }
 
 static const char *last_component(const char *path)
@@ -136,6 +148,7 @@ void run_helpers_free(struct run_helpers *h)
     for (size_t i = 0; i < h->n; i++)
         free(h->at[i].program);
     free(h->at);
+    free(h->output);
 }
 
 static void helpers_add(struct run_helpers *h, pid_t pid, pid_t job)
@@ -160,6 +173,10 @@ void run_helpers_record(struct run_helpers *h, pid_t command, const struct run_p
     /* All processes inherit the dispositions of such a command. */
     if (h->n || process_is_background(command))
         return;
+    char output[PATH_MAX];
+    process_read_link(command, "fd/1", output);
+    free(h->output);
+    h->output = strdup(output);
     helpers_add(h, command, command);
     for (size_t i = 0; i < detached->n; i++) {
         if (detached->at[i] != command)
@@ -225,13 +242,27 @@ void run_helpers_protect_ranks(const struct run_helpers *h, struct run_orphans *
     }
 }
 
-static bool helpers_tree_writes(pid_t pid, const char *point)
+/* Returns true if standard output may carry a result to the mount, as in `tar -c . >FILE`, which a
+ * signal would truncate. A log is shared with standard error or with the job. */
+static bool helpers_prints_result(const struct run_helpers *h, pid_t pid, const char *point)
+{
+    char output[PATH_MAX];
+    process_read_link(pid, "fd/1", output);
+    if (!is_pipe(output) && !(*output == '/' && zc_path_below(output, point)))
+        return false;
+    return !process_has_output(pid, "fd/2", output) &&
+           !process_has_output(getpid(), "fd/1", output) &&
+           !(h->output && strcmp(h->output, output) == 0);
+}
+
+static bool helpers_tree_writes(const struct run_helpers *h, pid_t pid, const char *point)
 {
     zc_autofree char *children = process_children(pid);
     char *rest = children;
-    bool writes = !process_reads_pipe(pid) && process_writes_below(pid, point);
+    bool writes = !process_reads_pipe(pid) &&
+                  (process_writes_below(pid, point) || helpers_prints_result(h, pid, point));
     for (pid_t child; !writes && (child = next_child(&rest));)
-        writes = helpers_tree_writes(child, point);
+        writes = helpers_tree_writes(h, child, point);
     return writes;
 }
 
@@ -256,7 +287,7 @@ void run_helpers_stop(struct run_helpers *h, const struct run_orphans *orphans, 
         if (!p->helper || !run_orphans_lacks_signal(orphans, p->pid))
             continue;
         p->helper = false;
-        if (!helpers_tree_writes(p->pid, point))
+        if (!helpers_tree_writes(h, p->pid, point))
             helpers_signal_tree(p->pid);
     }
 }

@@ -10,6 +10,7 @@
 struct run_helpers {
     struct run_process *at; /* the job's processes at the time of its SIGTERM */
     size_t n;
+    char *output; /* the command's standard output at that time, as /proc names it */
 };
 
 void run_helpers_free(struct run_helpers *h);

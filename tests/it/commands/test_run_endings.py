@@ -130,7 +130,7 @@ HELPERS = {
     "sleep": "sleep 1000 &",
     "loop": "while :; do sleep 1000; done &",
     "detached": "(sleep 1000 &)",
-    "pipeline": "sleep 1000 | cat &",
+    "pipeline": "sleep 1000 2>&1 | cat &",
     "python": f"{sys.executable} -c 'import time; open(\"up\", \"w\"); time.sleep(1000)' & await test -e up",
     "tensorboard": f"{python_of('writers')} -m tensorboard.main --logdir . --host 127.0.0.1 --port 0 --load_fast false "
                    "2>board & await grep -qs Press.CTRL board",
@@ -175,8 +175,18 @@ def test_a_tee_that_would_die_of_the_signal_does_not_get_it(zc, bucket, work):
     terminate_script(zc, bucket, work, "direct", HELPERS["sleep"], "exec", tee="tee")
 
 
-def test_a_background_copy_to_the_mount_finishes_after_a_terminated_job(zc, bucket, work):
-    """Its input ends with the helper, which `zcache run` signals after it has decided about the copy."""
-    copy = ('mkfifo input; cp input "$(dirname "${@: -1}")/copy" & exec 3>input; echo data >&3; sleep 1000 & '
-            'exec 3>&-; await test -s "$(dirname "${@: -1}")/copy"')
-    assert terminate_script(zc, bucket, work, "direct", copy, "exec") == {"copy": b"data\n"}
+@pytest.mark.parametrize("monitor", ["sh -c 'echo busy; exec sleep 1000'", "(while :; do echo busy; sleep 1000; done)"],
+                         ids=["program", "loop"])
+def test_the_store_has_the_log_of_a_terminated_helper(zc, bucket, work, monitor):
+    helper = f'usage=$(dirname "${{@: -1}}")/usage; {monitor} >"$usage" 2>&1 & await test -s "$usage"'
+    assert terminate_script(zc, bucket, work, "direct", helper, "exec") == {"usage": b"busy\n"}
+
+
+@pytest.mark.parametrize("copy", ['cp input "$copy"', 'cat input >"$copy"', 'cat input | cat >"$copy"'],
+                         ids=["file", "redirection", "pipeline"])
+def test_a_background_copy_to_the_mount_finishes_after_a_terminated_job(zc, bucket, work, copy):
+    """A helper supplies the end of the input when it gets SIGTERM, after `zcache run` has decided about the copy."""
+    helpers = f"""copy=$(dirname "${{@: -1}}")/copy; mkfifo input; {copy} &
+                  (trap 'sleep 1; echo end >&3; exit' TERM; echo start >&3; while :; do sleep 0.1; done) 3>input &
+                  await test -s "$copy\""""
+    assert terminate_script(zc, bucket, work, "direct", helpers, "exec") == {"copy": b"start\nend\n"}

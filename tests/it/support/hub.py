@@ -26,7 +26,8 @@ def contents(path):
 def plant_commit(cache, name, files):
     """Gives a client's own cache a commit of a model that the Hub does not have."""
     top, commit = pathlib.Path(cache, "models--" + name.replace("/", "--")), "1" * 40
-    for path, data in {"refs/main": commit.encode(), **{f"snapshots/{commit}/{n}": d for n, d in files.items()}}.items():
+    snapshot = {f"snapshots/{commit}/{path}": data for path, data in files.items()}
+    for path, data in (snapshot | {"refs/main": commit.encode()}).items():
         (top / path).parent.mkdir(parents=True, exist_ok=True)
         (top / path).write_bytes(data)
 
