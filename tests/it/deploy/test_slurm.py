@@ -265,15 +265,20 @@ def test_the_command_gets_the_resources_and_environment_of_a_plain_srun(slurm, o
 
 @pytest.mark.parametrize("options", [[], ["--array=1"]], ids=["job", "array"])
 def test_a_requeued_job_frees_its_nodes_when_its_command_has_exited(slurm, options):
-    """scancel retries for 95 seconds if it is to signal a job that is being requeued."""
+    """scancel retries for 95 seconds if it is to signal a job that is being requeued. A wrapper records that."""
+    wrapper = pathlib.Path(tempfile.mkdtemp(dir=slurm.top), "scancel")
+    wrapper.write_text(f'#!/bin/sh\nexec {shutil.which("scancel")} --verbose "$@" 2>>"scancel-$SLURM_JOB_ID"\n')
+    for path in wrapper, wrapper.parent:
+        path.chmod(0o755)
     job = slurm.run("sbatch", "--parsable", "--nodes=2", "--output=slurm-%A.out", *options, "zcache.sbatch",
-                    "s3://data", "--", "sh", "-c", "echo is training; exec sleep 1000")
+                    "s3://data", "--", "sh", "-c", "echo is training; exec sleep 1000",
+                    PATH=f"{wrapper.parent}:{slurm.env['PATH']}")
     wait_for(lambda: slurm.output(job).count("is training") == 2)
     slurm.run("scontrol", "requeuehold", job)
-    wait_for(lambda: slurm.run("sinfo", "--noheader", "--format=%D %t") == "2 idle", 80, 0.3,
-             message="the nodes are still blocked")
+    wait_for(lambda: slurm.run("sinfo", "--noheader", "--format=%D %t") == "2 idle", 300, 0.3)
     slurm.run("scancel", job)
     assert slurm.finish(job) == "CANCELLED"
+    assert "retrying" not in (slurm.top / f"home/scancel-{job}").read_text()
 
 
 # Saves three seconds after SIGTERM, by when an unprotected mount would be gone, and counts its signals.
