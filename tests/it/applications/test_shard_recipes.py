@@ -4,7 +4,6 @@
 import glob
 import json
 import re
-import runpy
 import subprocess
 import sys
 from pathlib import Path
@@ -14,7 +13,10 @@ import pytest
 from servers import s3
 from support.guides import Guide
 from support.paths import ROOT, libraries_of, python_of
-from support.ranks import environment
+from support.ranks import environment, run_ranks
+
+sys.path.insert(0, f"{ROOT}/python/src")
+from zcache import in_lockstep  # noqa: E402
 
 # Nine shards of 3 to 35 samples. Each sample has its own label.
 SAMPLES = 171
@@ -100,9 +102,18 @@ def test_mosaicml_streaming_reads_every_sample_from_a_read_only_mount(zc, compre
 def test_an_idle_rank_repeats_its_data_and_not_one_batch():
     """A weight of 0 does not stop the running statistics of batch normalization."""
     torch = mock.Mock(distributed=mock.Mock(get_world_size=lambda: 2))
-    torch.tensor.side_effect = [2] * 3 + [1] * 6 + [0]  # the active ranks of each step
-    in_lockstep = runpy.run_path(f"{ROOT}/python/src/zcache/_lockstep.py")["in_lockstep"]
+    torch.tensor.side_effect = ([2] * 3 + [1] * 6 + [0]) * 2  # the active ranks of each step
     with mock.patch.dict(sys.modules, {"torch": torch, "torch.distributed": torch.distributed}):
-        assert list(in_lockstep("abc", "cpu")) == list(zip("abccabcca", [1] * 3 + [0] * 6))
+        assert list(in_lockstep("abc", "cpu")) == list(zip("abcabcabc", [1] * 3 + [0] * 6))
+        assert list(in_lockstep(iter("abc"), "cpu")) == list(zip("abccccccc", [1] * 3 + [0] * 6))
         with pytest.raises(ValueError, match="has no samples"):
             next(in_lockstep("", "cpu"))
+
+
+@pytest.mark.parametrize("loaders", [
+    pytest.param("plain shuffled stream inspected release", marks=pytest.mark.nightly),
+    pytest.param("workers persistent", marks=pytest.mark.full)])
+def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one(zc, loaders):
+    [torchdata] = glob.glob(f"{s3.CACHE}/torchdata/lib/python3*/site-packages")
+    for differences in run_ranks(zc, "lockstep_resume.py", [[torchdata, size, *loaders.split()] for size in (2, 7, 5)]):
+        assert differences == dict.fromkeys(loaders.split(), [])
