@@ -2,7 +2,8 @@
 """Numbered checkpoints whose uploads run in the background.
 
 The caller's thread writes a file under a temporary name, for which zcache's close() does not wait for the store.
-Another thread renames it, which does wait, and then deletes older checkpoints."""
+Another thread renames it, which does wait, and then deletes older checkpoints. Each save has its own temporary
+name, so that it cannot publish the half-written file of another process."""
 
 from __future__ import annotations
 
@@ -10,9 +11,11 @@ import errno
 import operator
 import os
 import re
+import secrets
+import warnings
 from collections.abc import Callable, Iterator
 from concurrent import futures
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -31,11 +34,42 @@ def _name(number: int, suffix: str) -> str:
     return f"checkpoint-{number:09}{suffix}"
 
 
+def _temporary_name(number: int, suffix: str) -> str:
+    """zcache recognizes this form, and predicts the final name from it. Ranks often seed `random` alike."""
+    return f"{_name(number, suffix)}.tmp.{secrets.randbits(63)}"
+
+
 def _numbers(directory: Path, suffix: str) -> list[int]:
     """Returns the numbers of the complete checkpoints in ascending order. Unlike glob, listdir raises the errors that
     would otherwise make a job start from scratch."""
     matches = (re.match(r"checkpoint-([0-9]+)", name) for name in os.listdir(directory))
     return sorted(int(match[1]) for match in matches if match and match.string == _name(int(match[1]), suffix))
+
+
+def _delete_leftover(path: Path) -> None:
+    """A leftover only takes space, so a failure must not stop the job."""
+    try:
+        path.unlink(missing_ok=True)
+    except OSError as error:
+        warnings.warn(f"cannot delete the temporary file of an earlier save: {error}", RuntimeWarning, stacklevel=1)
+
+
+def _prune(directory: Path, suffix: str, number: int, keep: int) -> None:
+    """Deletes the files that checkpoint `number` makes obsolete. The temporary files go first, because zcache would
+    upload them before it deletes a checkpoint beside them."""
+    for name in os.listdir(directory):
+        match = re.fullmatch(r"(checkpoint-([0-9]+).*)\.tmp(\.[0-9]+)?", name)  # release 0.9.0 appends no digits
+        if match and match[1] == _name(int(match[2]), suffix) and int(match[2]) < number:
+            _delete_leftover(directory / name)
+    for old in [each for each in _numbers(directory, suffix) if each <= number][:-keep]:
+        (directory / _name(old, suffix)).unlink(missing_ok=True)
+
+
+def _is_overtaken(directory: Path, suffix: str, number: int, keep: int | None) -> bool:
+    """Returns whether another saver has stored a later checkpoint, and this one is either stored or obsolete."""
+    numbers = _numbers(directory, suffix)
+    later = sum(each > number for each in numbers)
+    return later > 0 and (number in numbers or (keep is not None and later >= keep))
 
 
 def _is_on_zcache(directory: Path) -> bool:
@@ -89,7 +123,8 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
 
     `write` is torch.save by default. The file is named checkpoint-NUMBER, with at least nine digits and the suffix,
     and the directory is created if necessary. After each upload, the saver keeps the last `keep` checkpoints up to that
-    number, or all if `keep` is None. It deletes no other files."""
+    number, and deletes the temporary files of earlier numbers. If `keep` is None, it deletes only the temporary files
+    of its own failed saves."""
     _check_suffix(suffix)
     if keep is not None and operator.index(keep) < 1:
         raise ValueError(f"keep must be at least 1, or None to keep all checkpoints, but is {keep}")
@@ -98,12 +133,17 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
     top = Path(directory).absolute()
     top.mkdir(parents=True, exist_ok=True)  # only once: after an unmount, a save must not go to the bare mount point
     uploads: list[futures.Future[None]] = []
+    unpublished: dict[int, Path] = {}  # the temporary files whose rename has not succeeded, by number
 
     def publish(temporary: Path, number: int) -> None:
-        _rename_durably(temporary, top / _name(number, suffix))
+        try:
+            _rename_durably(temporary, top / _name(number, suffix))
+        except FileNotFoundError:  # another saver may have taken the file for a leftover
+            if not _is_overtaken(top, suffix, number, keep):
+                raise
+        unpublished.pop(number, None)
         if keep is not None:
-            for old in [each for each in _numbers(top, suffix) if each <= number][:-keep]:
-                (top / _name(old, suffix)).unlink(missing_ok=True)
+            _prune(top, suffix, number, keep)
 
     def wait() -> None:
         while futures.wait(uploads).done:  # an interrupted wait leaves the upload in the list
@@ -114,10 +154,17 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
         if number < 0:
             raise ValueError(f"the number of a checkpoint must not be negative, but is {number}")
         wait()
-        temporary = top / (_name(number, suffix) + ".tmp")
-        temporary.unlink(missing_ok=True)  # an interrupted save may still have it open
+        if number in unpublished:  # zcache would keep trying to upload the failed attempt
+            _delete_leftover(unpublished.pop(number))
+        temporary = top / _temporary_name(number, suffix)
         with open(temporary, "wb") as file:
-            write(state, file)
+            try:
+                write(state, file)
+            except BaseException:
+                with suppress(OSError):
+                    temporary.unlink()  # or the close would make zcache upload the fragment
+                raise
+            unpublished[number] = temporary
         uploads.append(thread.submit(publish, temporary, number))
         return uploads[-1]
 

@@ -6,6 +6,7 @@ import contextlib
 import errno
 import io
 import os
+import re
 import select
 import signal
 import subprocess
@@ -86,7 +87,13 @@ def assert_stored(bucket, numbers, size):
 
 
 def reject(bucket, number, rejection):
-    bucket.rejections.update({key(number): rejection, key(number) + ".tmp": rejection})
+    """Rejects the uploads of a checkpoint under any name, until bucket.rejections is cleared."""
+    def filter_(request):
+        if request.key.startswith(key(number)) and bucket.rejections:
+            bucket.rejections[request.key] = rejection
+        return bucket.filter(request)
+
+    bucket.rejections[key(number)], bucket.proxy.filter = rejection, filter_
 
 
 @contextlib.contextmanager
@@ -146,16 +153,18 @@ def test_a_failed_upload_stops_the_job_and_deletes_nothing(bucket, size, rejecti
     bucket.rejections.clear()
 
 
-def test_a_job_can_repeat_a_refused_save(bucket):
-    put_two(bucket)
+@pytest.mark.parametrize("keep", [2, None])
+def test_a_job_can_repeat_a_refused_save(bucket, keep):
     reject(bucket, 3, DENIED)
-    with background_saver(Path(bucket.mount(), "run")) as save:
+    m = bucket.mount()
+    with background_saver(Path(m, "run"), keep=keep) as save:
         save(weights(3, 10), 3)
         with pytest.raises(PermissionError):
             save(weights(3, 10), 3)
         bucket.rejections.clear()
         for number in 3, 4:
             save(weights(number, 10), number)
+    assert m.umount().returncode == 0
     assert_stored(bucket, [3, 4], 10)
 
 
@@ -192,7 +201,11 @@ def test_a_signal_at_any_step_leaves_two_whole_checkpoints_and_the_job_can_resta
         with start_job(Path(m, str(line))) as job:
             assert job.wait() == 0, line
         del expected[key(1, line)]
-        assert stored(line) == expected
+        assert {name: data for name, data in stored(line).items() if name.endswith(".pt")} == expected
+        with background_saver(Path(m, str(line)), write_bytes) as save:
+            save(b"4", 4)
+        assert stored(line) == {key(3, line): b"3\0" * 2, key(4, line): b"4"}
+    assert m.umount().returncode == 0 and not any(".tmp" in name for name in bucket.contents())
 
 
 def test_one_ctrl_c_lets_the_upload_finish(bucket):
@@ -231,6 +244,64 @@ def test_a_save_that_interrupts_another_is_stored_intact(bucket):
     assert bucket.contents()[key(1)] == b"\0from the handler"
 
 
+@pytest.mark.parametrize("place", ["mount", "local"])
+@pytest.mark.parametrize("second_saves, error", [([3], None), ([3, 4], None), ([4, 5], None), ([4], FileNotFoundError)])
+def test_a_second_saver_tears_no_checkpoint(bucket, tmp_path, place, second_saves, error):
+    """The second saver works while the first has written half of checkpoint 3. The first one fails only if that
+    checkpoint is then missing, although `keep` covers it."""
+    def write_halves(data, file):
+        os.write(file.fileno(), data)
+        with background_saver(top, write_bytes) as second:
+            for number in second_saves:
+                second(b"\0second", number)
+        assert newest_checkpoint(top).read_bytes() == b"\0second"
+        os.write(file.fileno(), data)
+
+    top = Path(bucket.mount(), "run") if place == "mount" else tmp_path
+    with pytest.raises(error) if error else contextlib.nullcontext(), background_saver(top, write_halves) as first:
+        first(b"\0half", 3)
+    expected = b"\0half" * 2 if second_saves == [3] else b"\0second"
+    assert {path.name: path.read_bytes() for path in top.iterdir()} == {
+        Path(key(number)).name: expected for number in second_saves}
+
+
+@pytest.mark.parametrize("keep", [2, None])
+def test_a_stored_checkpoint_removes_only_the_leftovers_of_earlier_numbers(bucket, keep):
+    earlier = [key(1) + ".tmp", key(4) + ".tmp.4711"]  # release 0.9.0 has the first form
+    others = [key(5) + ".tmp", key(5) + ".tmp.1", key(6) + ".tmp.1", key(1) + ".tmp.old", key(1) + ".bak.tmp",
+              "run/checkpoint-1.pt.tmp", "run/checkpoint-000000001.bin.tmp.1"]
+    for name in earlier + others:
+        bucket.put(name, b"half")
+    with background_saver(Path(bucket.mount(), "run"), write_bytes, keep=keep) as save:
+        save(b"5", 5)
+    assert set(bucket.contents()) == {key(5), *others, *([] if keep else earlier)}
+
+
+def test_an_interrupted_save_uploads_nothing(bucket):
+    def write(data, file):
+        file.write(data)
+        raise KeyboardInterrupt
+
+    m = bucket.mount()
+    with pytest.raises(KeyboardInterrupt), background_saver(Path(m, "run"), write, keep=None) as save:
+        save(b"\0half", 1)
+    assert m.umount().returncode == 0 and not bucket.stored_keys()
+
+
+def test_a_job_without_the_permission_to_delete_succeeds(bucket):
+    """The first large save is uploaded under its temporary name, which then stays."""
+    bucket.put(key(0) + ".tmp", b"half")
+    bucket.proxy.filter = lambda request: DENIED if request.operation == "DeleteObject" else None
+    m = bucket.mount()
+    with background_saver(Path(m, "run"), write_bytes, keep=None) as save:
+        for number in 1, 2:
+            save(bytes(40 * MIB), number)
+    with pytest.warns(RuntimeWarning, match="cannot delete"), background_saver(Path(m, "run"), keep=3) as save:
+        save(0, 3)
+    assert "1 temporary object that zcache could not delete" in bucket.zc.ok("status", m).stdout
+    assert m.umount().returncode == 0 and {key(1), key(2), key(3)} <= set(bucket.contents())
+
+
 def test_a_save_after_a_rollback_does_not_delete_itself(bucket):
     put_two(bucket)
     with background_saver(Path(bucket.mount(), "run")) as save:
@@ -262,7 +333,7 @@ def test_a_local_directory_keeps_the_last_checkpoints_and_all_other_files(tmp_pa
 def test_only_other_file_systems_get_an_fsync_and_before_anything_is_deleted(bucket, tmp_path, monkeypatch):
     def record(descriptor):
         path = Path(os.readlink(f"/proc/self/fd/{descriptor}"))
-        synced.append((path.name, (top / "checkpoint-000000001.pt").exists()))
+        synced.append((re.sub(r"(?<=\.tmp)\.[0-9]+$", "", path.name), (top / "checkpoint-000000001.pt").exists()))
 
     local = [("checkpoint-000000002.pt.tmp", True), (tmp_path.name, True)]
     for top, expected in (tmp_path, local), (Path(bucket.mount()), []):
