@@ -147,8 +147,10 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, cause);
     /* Few applications repeat a failed close, and none repeats a successful one. */
     bool retries = file_has_seal(f) && error_is_outage(err);
+    /* The next mount would not know that the writer has seen a refusal, and keep later saves behind it. */
+    bool refused = outcome_rejection_known_ns(f) == 0 && !file_is_awaited(f);
     if (!file_is_confirmed(f))
-        f->seal.promise = retries ? PROMISE_RETRY : PROMISE_NONE;
+        f->seal.promise = retries && !refused ? PROMISE_RETRY : PROMISE_NONE;
     position_note_failure(f);
     if (!zc_error_is_retryable(err))
         outcome_note_rejection(f, err);

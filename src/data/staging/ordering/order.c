@@ -10,7 +10,8 @@
  *
  * The retries of failed saves follow the same order, because their writers may have missed the errors:
  * a retry waits for the earlier failed saves in and below its directory, except those of its series. An
- * empty file can only be a marker, so it waits for those of the whole source.
+ * empty file can only be a marker, so it waits for those of the whole source. A file that only an outage
+ * has failed passes a refusal that its writer has seen, as it would have done without the outage.
  *
  * A file's position is its order.dirty_ns, which a deferred rename sets, and which recovery records
  * and the handover state contain. Files wait only for earlier positions, so they cannot deadlock.
@@ -35,6 +36,7 @@ struct order_file {
     bool revived;        /* a command has taken it out of an earlier mount's quarantine */
     bool failed_save;    /* later retries follow it */
     bool quarantined;    /* it is a failed save that an earlier mount has left */
+    bool outage;         /* only an outage has kept it from the store */
     int err;             /* its upload has failed, and is not being retried at the moment */
     int64_t known_ns;    /* see outcome_rejection_known_ns */
 };
@@ -48,11 +50,19 @@ struct order_obstacles {
     struct order_sample unsent, failed;
 };
 
+/* The kinds of failed saves, which hold back different retries (order_retry_follows). */
+enum order_failure {
+    FAILURE_UNSEEN, /* its writer may have missed the error, or that was an outage */
+    FAILURE_SEEN,   /* its writer has seen the store refuse it */
+    FAILURE_INHERITED, /* an earlier mount has left it in quarantine, and a command may have revived it */
+    FAILURE_KINDS
+};
+
 /* The files in and below one directory that a pass has visited, or the kept saves of one path. */
 struct order_directory {
-    uint64_t key;                                 /* 0: the slot is free */
-    struct order_obstacles saves, renames;        /* all files, and the renamed ones among them */
-    struct order_obstacles failures, quarantined; /* the failed saves, by order_file.quarantined */
+    uint64_t key;                          /* 0: the slot is free */
+    struct order_obstacles saves, renames; /* all files, and the renamed ones among them */
+    struct order_obstacles failures[FAILURE_KINDS];
 };
 
 struct order_pass {
@@ -77,7 +87,7 @@ static const struct order_file *sample_outside(const struct order_sample *sample
 static void obstacles_add(struct order_obstacles *obstacles, const struct order_file *file)
 {
     sample_add(&obstacles->unsent, file);
-    if (file->err)
+    if (file->err || file->quarantined)
         sample_add(&obstacles->failed, file);
 }
 
@@ -105,6 +115,7 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
     bool blocks = live && file_is_confirmed(f);
     if (!f->source || file_is_leaving(f) || !(waits || blocks || retries || failed_save))
         return true;
+    bool outage = error_is_outage(f->failures.last_err);
     char *path = strdup(f->path);
     if (!path)
         return false;
@@ -122,6 +133,7 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
                                                      .revived = f->inherited && !blocks,
                                                      .failed_save = failed_save && f->content.size,
                                                      .quarantined = !live,
+                                                     .outage = outage,
                                                      .err = order_error(f),
                                                      .known_ns = outcome_rejection_known_ns(f)};
     return true;
@@ -189,6 +201,13 @@ static struct order_obstacles *order_kept_saves(struct order_pass *pass,
     return &order_directory_of(pass, file, strlen(file->path))->saves;
 }
 
+static enum order_failure order_failure_of(const struct order_file *file)
+{
+    if (file->quarantined || file->revived)
+        return FAILURE_INHERITED;
+    return file->known_ns == 0 ? FAILURE_SEEN : FAILURE_UNSEEN;
+}
+
 static void order_block_ancestors(struct order_pass *pass, const struct order_file *file)
 {
     for (size_t len = 0; file->path[len]; len++) {
@@ -200,7 +219,7 @@ static void order_block_ancestors(struct order_pass *pass, const struct order_fi
         if (file->blocks && file->renamed)
             obstacles_add(&d->renames, file);
         if (file->failed_save)
-            obstacles_add(file->quarantined ? &d->quarantined : &d->failures, file);
+            obstacles_add(&d->failures[order_failure_of(file)], file);
     }
 }
 
@@ -273,16 +292,29 @@ static const struct order_file *sample_before_retry(const struct order_sample *s
     return file->empty ? sample->first : sample_outside(sample, file->series);
 }
 
-/* Decides about a retry, once all earlier files were visited. The quarantined files of earlier mounts
+/* Returns true if the file's retry must follow the failed saves of this kind. Those of earlier mounts
  * hold back no automatic retry: a resumed save counts as confirmed, so it would stop all deletions. */
+static bool order_retry_follows(const struct order_file *file, enum order_failure kind)
+{
+    if (file->revived)
+        return true;
+    return kind == FAILURE_UNSEEN || (kind == FAILURE_SEEN && !file->outage);
+}
+
+/* Decides about a retry, once all earlier files were visited. */
 static void order_decide_retry(struct order_pass *pass, struct order_file *file)
 {
     const struct order_directory *d =
         order_directory_of(pass, file, file->empty ? 0 : stage_parent_len(file->path));
-    const struct order_file *failed = sample_before_retry(&d->failures.failed, file);
-    if (!failed && file->revived)
-        failed = sample_before_retry(&d->quarantined.unsent, file);
-    file->retries = !failed && sample_before_retry(&d->failures.unsent, file);
+    const struct order_file *failed = NULL;
+    bool waits = false;
+    for (enum order_failure kind = 0; kind < FAILURE_KINDS && !failed; kind++) {
+        if (!order_retry_follows(file, kind))
+            continue;
+        failed = sample_before_retry(&d->failures[kind].failed, file);
+        waits = waits || sample_before_retry(&d->failures[kind].unsent, file);
+    }
+    file->retries = !failed && waits;
     if (failed)
         file->err = failed->err ? failed->err : -EIO;
     if (!file->retries)
