@@ -109,8 +109,9 @@
  * mount left behind. A file with "left" or "error" may be uploading too. In a mount of several
  * sources, "credentials" has the options that select the credentials of the file's source.
  * "state" is one of the states in zcache-staged(1); daemons before 0.8.0 omit it.
- * "undone_deletions": [{"source", "path"}...] is present if unlinked or renamed files stay in the
- * store, and "lost_writes", of the same form, if failed writes have left no staged file.
+ * "undone_deletions": [{"id", "source", "path"}...] is present if unlinked or renamed files stay in
+ * the store, and "lost_writes", of the same form, if failed writes have left no staged file. Daemons
+ * up to 0.9.0 omit their "id".
  * "saving_attributes" is present beside "files" while an unmount waits for --persist-attributes. */
 #define ZCACHE_CONTROL_STAGED "/v1/staged"
 
@@ -120,7 +121,8 @@
  * keeps any newer version in the store; the files that fail stay in the list. */
 #define ZCACHE_CONTROL_STAGED_RETRY "/v1/staged/retry"
 
-/* POST {"id": "..."} discards the data of one staged file and returns the list of staged files. */
+/* POST {"id": "..."} discards the data of one staged file, or gives up one lost change, and returns
+ * the list of staged files. */
 #define ZCACHE_CONTROL_STAGED_DROP "/v1/staged/drop"
 
 /* GET returns a metadata snapshot of all sources, for use with --snapshot. The daemon responds

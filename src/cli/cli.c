@@ -86,7 +86,8 @@ const struct zc_command zc_commands[] = {
      "lists them with the reason and the remedy. 'staged retry MOUNTPOINT' uploads the complete "
      "ones; with IDs, it uploads those files over any version in the store. "
      "'staged save MOUNTPOINT ID FILE' copies one, and 'staged drop MOUNTPOINT ID...' discards "
-     "them. After an unmount, the staging directory DIR takes the place of MOUNTPOINT.",
+     "them, or gives up lost changes. After an unmount, the staging directory DIR takes the "
+     "place of MOUNTPOINT.",
      &zc_staged_table, zc_cmd_staged},
     {"snapshot", "save FILE MOUNTPOINT[/PATH] | show FILE",
      "save a mount's metadata, so that others need not list it",

@@ -3,6 +3,7 @@
  * up those of all daemons that have served the mount. */
 #include "cli/run_report.h"
 
+#include "base/plural.h"
 #include "base/units.h"
 #include "cli/cli.h"
 #include "cli/unsent.h"
@@ -130,6 +131,12 @@ void run_report_print_summary(const struct run_report *report)
     char text[64];
     if (json_array_size(report->counters) == 0 || !(report->stopped || report->abandoned))
         return;
+    size_t leftovers = (size_t)report_sum(report, "stage.leftovers");
+    if (leftovers)
+        zc_cli_fail(0,
+                    "warning: the store keeps %zu temporary object%s that zcache has created and "
+                    "could not delete; the log has the names",
+                    leftovers, zc_plural(leftovers));
     zc_buf_addf(&out, "zcache: downloaded %s", report_bytes(report, "backend.bytes", text));
     if (report_sum(report, "cluster.peer.bytes_in") > 0)
         zc_buf_addf(&out, " from the store and %s from other nodes",

@@ -52,6 +52,22 @@ static void listing_print_files(const json_t *files)
         unsent_print_file(stdout, json_array_get(files, i));
 }
 
+/* Prints the command that gives up these lost changes. A daemon of release 0.9.0 or earlier gives them no IDs. */
+static void listing_advise_drop(const json_t *lost, const char *mount)
+{
+    if (!*zc_json_text(json_array_get(lost, 0), "id")) {
+        fputs("  To give them up, unmount, which reports them once.\n", stderr);
+        return;
+    }
+    fputs("  This command gives them up, and changes nothing in the store:\n"
+          "    zcache staged drop ",
+          stderr);
+    unsent_print_word(stderr, mount);
+    for (size_t i = 0; i < json_array_size(lost); i++)
+        fprintf(stderr, " %s", zc_json_text(json_array_get(lost, i), "id"));
+    fputc('\n', stderr);
+}
+
 /* Names the files in one array of lost changes. `before` and `after` surround their number. */
 static void listing_warn_of(const json_t *lost, const char *before, const char *after,
                             const char *mount, const char *remedy)
@@ -62,26 +78,29 @@ static void listing_warn_of(const json_t *lost, const char *before, const char *
     fflush(stdout);
     fprintf(stderr, "zcache: warning: %s %zu file%s %s in ", before, n, zc_plural(n), after);
     unsent_print_word(stderr, mount);
-    fprintf(stderr, "; %s:\n", remedy);
+    fputs(":\n", stderr);
     for (size_t i = 0; i < n; i++) {
+        const json_t *change = json_array_get(lost, i);
         fputs("    ", stderr);
-        unsent_print_word(stderr, zc_json_text(json_array_get(lost, i), "path"));
+        unsent_print_word(stderr, zc_json_text(change, "path"));
         fputs(" of ", stderr);
-        unsent_print_text(stderr, zc_json_text(json_array_get(lost, i), "source"));
+        unsent_print_text(stderr, zc_json_text(change, "source"));
+        if (*zc_json_text(change, "id"))
+            fprintf(stderr, " (ID %s)", zc_json_text(change, "id"));
         fputc('\n', stderr);
     }
+    fprintf(stderr, "  %s.\n", remedy);
+    listing_advise_drop(lost, mount);
 }
 
 static void listing_warn_of_losses(const json_t *reply, const char *mount)
 {
     listing_warn_of(json_object_get(reply, "lost_writes"), "the store lacks failed writes to",
-                    "written", mount,
-                    "repeat the changes, or give them up: 'touch' each file and delete it");
-    listing_warn_of(
-        json_object_get(reply, "undone_deletions"), "the store still has",
-        "that applications deleted or renamed", mount,
-        "once it has their earlier saves and allows it, run 'zcache refresh' and delete "
-        "these again");
+                    "written", mount, "Repeat the changes if you need them");
+    listing_warn_of(json_object_get(reply, "undone_deletions"), "the store still has",
+                    "that applications deleted or renamed", mount,
+                    "To repeat the changes, wait until no file is staged, and run 'zcache refresh' "
+                    "first");
 }
 
 static size_t listing_count_lost_writes(const struct staged_listing *l)

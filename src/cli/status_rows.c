@@ -250,6 +250,9 @@ void status_stage_print(struct screen *s, const json_t *v)
         screen_row(s, "superseded", "%s, %s, obsolete; 'zcache staged drop' frees the space",
                    STATUS_COUNTED(v, "stage.superseded", "incomplete file"),
                    STATUS_SIZE(v, "stage.superseded_bytes"));
+    if (zc_json_count(v, "stage.leftovers"))
+        screen_row(s, "leftovers", "%s that zcache could not delete; the log has the names",
+                   STATUS_COUNTED(v, "stage.leftovers", "temporary object"));
     if (*zc_json_text(v, "stage.hidden_writers"))
         screen_row(s, "writers", "%s", zc_json_text(v, "stage.hidden_writers"));
 }

@@ -116,8 +116,9 @@ void zc_supervisor_send_counters(struct zc_daemon *d)
         return;
     json_auto_t *status = zc_daemon_status_json(d);
     zc_autofree char *text = zc_json_line(json_pack(
-        "{s:O* s:O* s:{s:O*}}", "backend", zc_json_at(status, "backend"), "waits",
-        zc_json_at(status, "waits"), "cluster", "peer", zc_json_at(status, "cluster.peer")));
+        "{s:O* s:O* s:{s:O*} s:{s:O*}}", "backend", zc_json_at(status, "backend"), "waits",
+        zc_json_at(status, "waits"), "cluster", "peer", zc_json_at(status, "cluster.peer"), "stage",
+        "leftovers", zc_json_at(status, "stage.leftovers")));
     supervisor_send(d, ZC_SUPERVISOR_COUNTERS, text);
 }
 

@@ -45,15 +45,15 @@ static json_t *staged_files(struct zc_daemon *d)
 
 /* ------------------------------------------------------------------ lost changes */
 
-static void staged_add_loss(void *reply, const char *identity, const char *path,
+static void staged_add_loss(void *reply, const char *id, const char *identity, const char *path,
                             enum zc_loss_kind kind)
 {
     const char *name = kind == ZC_LOSS_DELETION ? "undone_deletions" : "lost_writes";
     if (!json_object_get(reply, name))
         json_object_set_new(reply, name, json_array());
-    json_array_append_new(
-        json_object_get(reply, name),
-        json_pack("{s:o s:o}", "source", zc_json_string(identity), "path", zc_json_string(path)));
+    json_array_append_new(json_object_get(reply, name),
+                          json_pack("{s:s s:o s:o}", "id", id, "source", zc_json_string(identity),
+                                    "path", zc_json_string(path)));
 }
 
 int zc_daemon_report_losses(struct zc_daemon *d, const struct zc_daemon_source *source, int r,

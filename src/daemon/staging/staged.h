@@ -12,7 +12,7 @@ json_t *zc_staged_json(const struct zc_staged_info *file);
  * upload replaces a file in the store, *replaced describes that; the caller releases it. */
 int zc_daemon_staged_retry(struct zc_daemon *d, const char *id, json_t **replaced,
                            struct zc_error *err);
-/* Discards a file. Returns 0, or a negative errno with a message. */
+/* Discards a file, or gives up a lost change. Returns 0, or a negative errno with a message. */
 int zc_daemon_staged_drop(struct zc_daemon *d, const char *id, struct zc_error *err);
 
 /* Adds the lost changes of a removed source to the result `r` of its removal, and to the message in

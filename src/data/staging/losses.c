@@ -4,18 +4,21 @@
  * application may believe that they have succeeded. The status, `zcache staged list`, the unmount and
  * the removal of a source report them.
  *
- * A path has at most one entry, which ends when the path is saved or deleted again. A change through
- * this mount is evidence by itself. After any other, the store is asked, but only about deletions: no
- * version shows whether a refused write was repeated.
+ * A lost write ends when this mount saves or deletes its path. A lost deletion ends only when the store
+ * has lost the object: a new file can take the name and leave it again without any request. A path can
+ * therefore have one entry of each kind. A request of this mount is evidence by itself. After any other
+ * change, the store is asked, but only about deletions: no version shows whether a write was repeated.
  *
  * The entries are sorted, because renaming a directory without the permission to delete leaves one for
  * each of its files, and every upload searches them.
  */
+#include "base/digest.h"
 #include "base/log.h"
 #include "base/plural.h"
 #include "base/text.h"
 #include "data/staging/internal.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -89,11 +92,25 @@ struct loss_range {
     size_t from, to;
 };
 
-/* Returns the range that has the path's entry. It is empty if there is none. */
+/* Returns the path's entries. If there are none, the empty range is where they belong. */
 static struct loss_range losses_at(struct stage_losses *all, const char *identity, const char *path)
 {
-    size_t i = losses_seek(all, identity, path);
-    return (struct loss_range){i, i + (i < all->n && !loss_compare(all->at[i], identity, path))};
+    size_t from = losses_seek(all, identity, path), to = from;
+    while (to < all->n && loss_compare(all->at[to], identity, path) == 0)
+        to++;
+    return (struct loss_range){from, to};
+}
+
+/* Like losses_at, for the path's lost deletion if `kind` is that, and otherwise for its other entry. */
+static struct loss_range losses_find(struct stage_losses *all, const char *identity,
+                                     const char *path, enum zc_loss_kind kind)
+{
+    struct loss_range both = losses_at(all, identity, path);
+    for (size_t i = both.from; i < both.to; i++) {
+        if ((all->at[i]->kind == ZC_LOSS_DELETION) == (kind == ZC_LOSS_DELETION))
+            return (struct loss_range){i, i + 1};
+    }
+    return (struct loss_range){both.to, both.to};
 }
 
 /* Returns the entries below a directory, which is "" for the root. */
@@ -120,14 +137,14 @@ static void losses_remove(struct stage_losses *all, struct loss_range range)
     all->n -= range.to - range.from;
 }
 
-/* Adds an entry, which replaces that of its path. Returns false without memory. */
+/* Adds an entry, which replaces the one that losses_find returns. Returns false without memory. */
 static bool losses_insert(struct stage_losses *all, struct loss *take)
 {
     if (!take || !zc_grow(all->at, all->capacity, all->n + 1)) {
         loss_free(take);
         return false;
     }
-    struct loss_range place = losses_at(all, take->identity, take->path);
+    struct loss_range place = losses_find(all, take->identity, take->path, take->kind);
     losses_remove(all, place);
     memmove(all->at + place.from + 1, all->at + place.from,
             (all->n++ - place.from) * sizeof(struct loss *));
@@ -141,7 +158,7 @@ static bool losses_add(struct stage_losses *all, struct loss like, const char *i
                        const char *path, const char *version)
 {
     pthread_mutex_lock(&all->lock);
-    struct loss_range known = losses_at(all, identity, path);
+    struct loss_range known = losses_find(all, identity, path, like.kind);
     bool is_new = known.from == known.to || all->at[known.from]->kind != like.kind;
     bool added = losses_insert(all, loss_new(like, identity, path, version));
     all->overflowed |= !added;
@@ -172,8 +189,17 @@ void zc_stage_note_undone(struct zc_stage *s, struct zc_stage_source *src, const
                           const struct zc_attr *attr)
 {
     const struct loss like = {.kind = ZC_LOSS_DELETION, .source = src, .mtime_ns = attr->mtime_ns};
+    zc_stage_end_loss(s, src, path, ZC_LOSS_WRITE);
     if (s)
         losses_add(&s->losses, like, src->identity, path, attr->version);
+}
+
+void zc_stage_note_leftover(struct zc_stage *s, const struct zc_stage_source *src, const char *path)
+{
+    zc_stat_count(&s->stats.leftovers, 1);
+    zc_warn("%s/%s stays in the store, although only zcache has uploaded the file under this "
+            "temporary name; allow deletions to avoid such copies",
+            src->be->url, path);
 }
 
 void zc_stage_note_unnamed_losses(struct zc_stage *s, uint64_t count)
@@ -189,27 +215,28 @@ void losses_note_upload(const struct zc_staged *f)
 {
     struct stage_losses *all = &f->stage->losses;
     pthread_mutex_lock(&all->lock);
-    struct loss_range found = losses_at(all, f->source->identity, f->path);
+    losses_remove(all, losses_find(all, f->source->identity, f->path, ZC_LOSS_DELETION));
+    struct loss_range found = losses_find(all, f->source->identity, f->path, ZC_LOSS_WRITE);
     /* The upload of a log's earlier lines, or of a new mode, does not make up for a refused write. */
     int64_t written_ns = file_lacks_only_attributes(f) ? 0 : f->commit.written_ns;
-    if (found.from < found.to && (all->at[found.from]->kind == ZC_LOSS_DELETION ||
-                                  all->at[found.from]->lost_ns < written_ns))
+    if (found.from < found.to && all->at[found.from]->lost_ns < written_ns)
         losses_remove(all, found);
     pthread_mutex_unlock(&all->lock);
 }
 
-void zc_stage_forget_losses(struct zc_stage *s, const struct zc_stage_source *src, const char *path)
+void zc_stage_end_loss(struct zc_stage *s, const struct zc_stage_source *src, const char *path,
+                       enum zc_loss_kind kind)
 {
     if (!s)
         return;
     struct stage_losses *all = &s->losses;
     pthread_mutex_lock(&all->lock);
-    losses_remove(all, losses_at(all, src->identity, path));
+    losses_remove(all, losses_find(all, src->identity, path, kind));
     pthread_mutex_unlock(&all->lock);
 }
 
-void zc_stage_forget_losses_below(struct zc_stage *s, const struct zc_stage_source *src,
-                                  const char *dir)
+void zc_stage_end_losses_below(struct zc_stage *s, const struct zc_stage_source *src,
+                               const char *dir)
 {
     if (!s)
         return;
@@ -245,12 +272,8 @@ void zc_stage_move_losses(struct zc_stage *s, const struct zc_stage_source *src,
         return;
     struct stage_losses *all = &s->losses;
     pthread_mutex_lock(&all->lock);
-    losses_remove(all, losses_at(all, src->identity, to));
-    struct loss_range file = losses_at(all, src->identity, from);
-    if (file.from < file.to && all->at[file.from]->kind == ZC_LOSS_DELETION)
-        losses_remove(all, file);
-    else
-        losses_rename(all, file, strlen(from), to);
+    losses_remove(all, losses_find(all, src->identity, to, ZC_LOSS_WRITE));
+    losses_rename(all, losses_find(all, src->identity, from, ZC_LOSS_WRITE), strlen(from), to);
     losses_rename(all, losses_below(all, src->identity, from), strlen(from), to);
     pthread_mutex_unlock(&all->lock);
 }
@@ -311,7 +334,7 @@ static bool pass_compare(struct stage_losses *all, struct loss_pass *pass)
     atomic_fetch_sub(&entry->source->requests, 1);
     bool resolved = r == 0 ? pass->replaced : r == -ENOENT || r == -ENOTDIR;
     pthread_mutex_lock(&all->lock);
-    struct loss_range found = losses_at(all, entry->identity, entry->path);
+    struct loss_range found = losses_find(all, entry->identity, entry->path, ZC_LOSS_DELETION);
     if (resolved && found.from < found.to && all->at[found.from]->serial == entry->serial)
         losses_remove(all, found);
     pthread_mutex_unlock(&all->lock);
@@ -374,12 +397,38 @@ size_t zc_stage_count_losses(struct zc_stage *s, enum zc_loss_kind kind)
     return n;
 }
 
+/* The ID has the form of a staged file's. It is a hash, so that it stays valid across an upgrade. */
+static void loss_get_id(const struct loss *loss, char id[RECORD_ID + 1])
+{
+    uint64_t hash = zc_hash64(loss->kind, loss->identity, strlen(loss->identity));
+    hash = zc_hash64(hash, loss->path, strlen(loss->path));
+    snprintf(id, RECORD_ID + 1, "%0*" PRIx64, RECORD_ID, hash >> (64 - 4 * RECORD_ID));
+}
+
+int losses_drop(struct stage_losses *all, const char *id)
+{
+    int r = -ENOENT;
+    pthread_mutex_lock(&all->lock);
+    for (size_t i = 0; i < all->n && r < 0; i++) {
+        char own[RECORD_ID + 1];
+        loss_get_id(all->at[i], own);
+        if (strcmp(own, id) != 0)
+            continue;
+        losses_remove(all, (struct loss_range){i, i + 1});
+        r = 0;
+    }
+    pthread_mutex_unlock(&all->lock);
+    return r;
+}
+
 void zc_stage_each_loss(struct zc_stage *s, zc_stage_loss_fn *fn, void *user)
 {
     pthread_mutex_lock(&s->losses.lock);
     for (size_t i = 0; i < s->losses.n; i++) {
         const struct loss *loss = s->losses.at[i];
-        fn(user, loss->identity, loss->path, loss->kind);
+        char id[RECORD_ID + 1];
+        loss_get_id(loss, id);
+        fn(user, id, loss->identity, loss->path, loss->kind);
     }
     pthread_mutex_unlock(&s->losses.lock);
 }
@@ -415,8 +464,7 @@ static void names_describe(const struct loss_names *names, enum zc_loss_kind kin
         [ZC_LOSS_WRITE] = {"writes to", "file", "have failed and are lost; repeat them in"},
         [ZC_LOSS_MAPPING] = {"changes to", "mapped file", "were lost; repeat them in"},
         [ZC_LOSS_DELETION] = {"the store still has", "file",
-                              "that applications deleted or renamed; once it has their earlier "
-                              "saves and allows it, delete"},
+                              "that applications deleted or renamed, namely"},
         [ZC_LOSS_EMPTY_FILE] = {"the store does not have", "empty file",
                                 "that it has rejected; create again what you need of"}};
     if (names->count == 0)

@@ -26,6 +26,8 @@ void losses_note_change(struct zc_stage *s, const struct zc_stage_source *src, c
 /* Compares the files of `src`, or of all sources if it is NULL, with the store for the last time, and
  * leaves the remaining ones to zc_stage_report_losses. Waits a limited time for the store. */
 void losses_settle(struct zc_stage *s, const struct zc_stage_source *src);
+/* Gives up the lost change with this ID. Returns 0 or -ENOENT. */
+int losses_drop(struct stage_losses *all, const char *id);
 /* Saves or loads the entries, within zc_stage_state. */
 void losses_state(struct zc_stage *s, struct zc_state *st);
 

@@ -489,8 +489,8 @@ int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *u
  * zc_stage_each shows, -ENXIO if its source is not mounted, -EIO after an outage, or -ESHUTDOWN.
  * Like any retry, it follows earlier failed saves (order.c). Ignores any other id. */
 int zc_stage_upload_complete(struct zc_stage *s, const char *id);
-/* Deletes the unsent file with this id. Returns -ENOENT, or -EBUSY while the file is being
- * written. */
+/* Deletes the unsent file with this id, or gives up the lost change with it. Sends no request that
+ * changes an object. Returns -ENOENT, or -EBUSY while the file is being written. */
 int zc_stage_drop(struct zc_stage *s, const char *id);
 
 /* ------------------------------------------------------------------ lost changes */
@@ -508,21 +508,27 @@ void zc_stage_note_loss(struct zc_stage *s, struct zc_stage_source *src, const c
                         enum zc_loss_kind kind);
 /* Records lost mappings that the previous daemon has handed over only as a count. */
 void zc_stage_note_unnamed_losses(struct zc_stage *s, uint64_t count);
+/* Logs and counts an object that a rename has uploaded under its temporary name, and could not
+ * delete. No application has asked for that object, so it is no lost change. */
+void zc_stage_note_leftover(struct zc_stage *s, const struct zc_stage_source *src,
+                            const char *path);
 /* Records that the store keeps the version in `attr` at a path that an application has unlinked or
  * renamed. In this and the next three functions, `s` may be NULL. */
 void zc_stage_note_undone(struct zc_stage *s, struct zc_stage_source *src, const char *path,
                           const struct zc_attr *attr);
-/* Note that this mount has deleted or replaced a file, and that it has removed a directory. */
-void zc_stage_forget_losses(struct zc_stage *s, const struct zc_stage_source *src,
-                            const char *path);
-void zc_stage_forget_losses_below(struct zc_stage *s, const struct zc_stage_source *src,
-                                  const char *dir);
+/* Ends a path's entry. With ZC_LOSS_DELETION, the store must have deleted or replaced the object.
+ * ZC_LOSS_WRITE stands for all other kinds, and needs only an application's deletion or save. */
+void zc_stage_end_loss(struct zc_stage *s, const struct zc_stage_source *src, const char *path,
+                       enum zc_loss_kind kind);
+/* Notes that the store has removed a directory. */
+void zc_stage_end_losses_below(struct zc_stage *s, const struct zc_stage_source *src,
+                               const char *dir);
 /* Notes a rename, which the lost writes of a file and all lost changes in a directory follow. */
 void zc_stage_move_losses(struct zc_stage *s, const struct zc_stage_source *src, const char *from,
                           const char *to);
 size_t zc_stage_count_losses(struct zc_stage *s, enum zc_loss_kind kind);
 /* Calls fn for each lost change. It runs under a leaf lock. */
-typedef void zc_stage_loss_fn(void *user, const char *identity, const char *path,
+typedef void zc_stage_loss_fn(void *user, const char *id, const char *identity, const char *path,
                               enum zc_loss_kind kind);
 void zc_stage_each_loss(struct zc_stage *s, zc_stage_loss_fn *fn, void *user);
 /* Reports and forgets the lost changes of a detached source, or if `identity` is NULL, those of a
@@ -574,6 +580,7 @@ unsigned zc_stage_abandoned_moves(const struct zc_stage *s);
     S(superseded_bytes, GAUGE, BYTES, "the size of these files")                                   \
     S(undone_deletions, GAUGE, COUNT, "files that applications deleted, but the store still has")  \
     S(lost_writes, GAUGE, COUNT, "files that lack a refused write, and are not staged")            \
+    S(leftovers, ERRORS, COUNT, "objects that zcache could not delete after its own upload")       \
     S(fragments_dropped, ERRORS, COUNT, "incomplete files deleted to make space for a write")      \
     S(commits, COUNTER, COUNT, "files that the store took")                                        \
     S(commit_bytes, COUNTER, BYTES, "the size of these files")                                     \

@@ -214,9 +214,9 @@ static void remove_done(struct zc_req *req, int err)
     if (err == 0 || err == -ENOENT) {
         edit_remove_entry(e, &e->file, e->d, e->name);
         vfs_names_changed(e->v, e->d);
-        zc_stage_forget_losses(e->v->cfg.stage, &e->src->stage, e->path);
+        zc_stage_end_loss(e->v->cfg.stage, &e->src->stage, e->path, ZC_LOSS_WRITE);
         if (req->kind == ZC_KIND_DIR)
-            zc_stage_forget_losses_below(e->v->cfg.stage, &e->src->stage, e->path);
+            zc_stage_end_losses_below(e->v->cfg.stage, &e->src->stage, e->path);
         err = 0;
     }
     edit_end(e, err);

@@ -443,16 +443,45 @@ void edit_answer_made(const struct edit *e, int err)
     e->made(e->user, err, &e->shown);
 }
 
+static void edit_end_losses_at(const struct edit *e, const char *path)
+{
+    zc_stage_end_loss(e->v->cfg.stage, &e->src->stage, path, ZC_LOSS_WRITE);
+    zc_stage_end_loss(e->v->cfg.stage, &e->src->stage, path, ZC_LOSS_DELETION);
+}
+
+/* Ends the lost changes at the paths whose objects the request has certainly deleted or replaced. */
+static void edit_end_losses(const struct edit *e)
+{
+    const char *path = e->path ? e->path : e->req.path; /* a gateway has only the latter */
+    if (e->req.kind == ZC_KIND_DIR)
+        return;
+    switch (e->req.op) {
+    case ZC_OP_PUT:
+    case ZC_OP_FINISH:
+    case ZC_OP_COPY:
+        edit_end_losses_at(e, e->to_path ? e->to_path : path);
+        break;
+    case ZC_OP_REMOVE:
+        /* A deletion by mark spares other objects, and a rename succeeds even if its deletion fails. */
+        if (!e->req.mark[0] && !e->to_path)
+            edit_end_losses_at(e, path);
+        break;
+    case ZC_OP_RENAME: /* edit_record_old_names adds the old name again if it stays */
+        zc_stage_end_loss(e->v->cfg.stage, &e->src->stage, path, ZC_LOSS_DELETION);
+        if (e->to_path)
+            zc_stage_end_loss(e->v->cfg.stage, &e->src->stage, e->to_path, ZC_LOSS_DELETION);
+        break;
+    default:
+        break;
+    }
+}
+
 /* Tells the stage that the store has executed the operation's request. */
 static void edit_note_success(struct edit *e)
 {
     if (e->req.op == ZC_OP_REMOVE)
         atomic_fetch_add(&e->src->stage.deletions, 1);
-    const char *path =
-        e->path ? e->path : e->req.path; /* a gateway's request has only the latter */
-    if (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_PUT || e->req.op == ZC_OP_FINISH ||
-        e->req.op == ZC_OP_COPY)
-        zc_stage_forget_losses(e->v->cfg.stage, &e->src->stage, path);
+    edit_end_losses(e);
     if (e->path && (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_RENAME))
         zc_stage_note_change(e->v->cfg.stage, &e->src->stage, e->path);
     if (e->to_path)
@@ -462,6 +491,10 @@ static void edit_note_success(struct edit *e)
 static void edit_record_old_names(struct edit *e)
 {
     const struct zc_buf *names = &e->old_names;
+    if (e->creates_old_name && (names->len || names->failed)) {
+        zc_stage_note_leftover(e->v->cfg.stage, &e->src->stage, e->path);
+        return;
+    }
     if (names->failed) {
         zc_stage_note_undone(e->v->cfg.stage, &e->src->stage, e->path,
                              &(struct zc_attr){.version = ""});

@@ -95,6 +95,7 @@ struct edit {
     /* The old names that the store keeps after a rename: a path and a version for each. */
     struct zc_old_names old_names_hook;
     struct zc_buf old_names;
+    bool creates_old_name; /* only this rename has put the temporary name into the store */
 
     struct zc_req req; /* the caller of edit_start sets its arguments */
 };

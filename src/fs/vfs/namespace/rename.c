@@ -133,6 +133,9 @@ static void rename_sent(void *user, int err)
         edit_end(e, err);
         return;
     }
+    /* e->file still has the state from before the upload. */
+    e->creates_old_name =
+        zc_staged_is_temporary(e->path) && !e->file.is.in_store && !e->file.is.doubt[0];
     edit_lookup(e, &e->file, e->d, e->name);
     edit_submit(e, rename_done);
 }

@@ -10,14 +10,16 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from servers.filterproxy import Rejection
+from support.advice import advised_commands
 from support.data import MIB
-from support.recorded_bucket import BUSY, DENIED, recorded_bucket, staged_files  # noqa: F401
+from support.recorded_bucket import BUSY, DEFERRED, DENIED, recorded_bucket, staged_files  # noqa: F401
 from support.releases import release_binary
 from support.zcache import Zcache, wait_for
 
 pytestmark = pytest.mark.nightly
 
-RELEASE_0_8 = "b04b1ebd"
+RELEASE_0_8, RELEASE_0_9 = "b04b1ebd", "49250aa4"
 
 
 @pytest.fixture
@@ -43,6 +45,11 @@ def denying(bucket, *operations):
 def lose_write(bucket, m, name):
     with denying(bucket, "GetObject"), open(m.join(name), "r+b", buffering=0) as file, pytest.raises(OSError):
         file.write(b"new")
+
+
+def give_up(m):
+    for command in advised_commands(m.zc.ok("staged", "list", m).stderr, m.zc.work):
+        m.zc.ok(*command)
 
 
 def upgrade_to(m, bucket, binary):
@@ -100,6 +107,7 @@ SEQUELS = {
     "renamed": ("mv f g", "renamed/g"),
     "opened": (": <> f", "opened/f"),
     "touched": ("touch f; chmod +x f", "touched/f"),
+    "linked": ("ln f g", "linked/f"),
     "parent": ("mv ../parent ../moved", "moved/f"),
 }
 
@@ -133,6 +141,96 @@ def test_the_advised_deletion_of_old_names_ends_their_report(zc, bucket, script,
     for name in old_names:
         os.unlink(m.join(name))
     assert m.umount().returncode == 0 and not set(old_names) & set(bucket.contents())
+
+
+def test_the_advised_commands_give_up_lost_changes_without_a_request(zc, bucket):
+    names = ["db", "it's $(here)\n    zcache staged drop", "other"]
+    for name in *names, "sample":
+        bucket.put(name, b"old")
+    m = bucket.mount("--prefetch", "off", "--metadata-ttl", "1h")
+    for name in names:
+        lose_write(bucket, m, name)
+    with denying(bucket, "DeleteObject"):
+        sh(m, "mv sample moved")
+    last = json.loads(zc.ok("staged", "list", "--json", m).stdout)["lost_writes"][-1]["id"]
+    upgrade_to(m, bucket, zc.binary)
+    before = bucket.contents()
+    bucket.requests.clear()
+    zc.ok("staged", "drop", m, last)
+    zc.fails("staged", "drop", m, last, words="shows the IDs", status=1)
+    assert lost(m) == names[:-1] and lost(m, "undone_deletions") == ["sample"]
+    give_up(m)
+    zc.ok("staged", "list", "--check", m)
+    assert m.umount().returncode == 0 and bucket.contents() == before
+    assert not bucket.keys_of("PutObject", "CopyObject", "DeleteObject")
+
+
+def test_the_lost_changes_of_release_0_9_can_be_given_up_after_an_upgrade(zc, bucket):
+    for name in "labels", "sample":
+        bucket.put(name, b"old")
+    m = bucket.mount("--prefetch", "off")
+    upgrade_to(m, bucket, release_binary(RELEASE_0_9))
+    lose_write(bucket, m, "labels")
+    with denying(bucket, "DeleteObject"):
+        sh(m, "mv sample moved")
+    advice = zc.ok("staged", "list", m).stderr
+    assert "unmount" in advice and not list(advised_commands(advice, zc.work))
+    upgrade_to(m, bucket, zc.binary)
+    assert lost(m) == ["labels"] and lost(m, "undone_deletions") == ["sample"]
+    give_up(m)
+    assert m.umount().returncode == 0 and bucket.contents() == dict.fromkeys(["labels", "moved", "sample"], b"old")
+
+
+# The commands that follow a rename of f.tmp, whose object has stayed in the store
+REUSES = ["echo new > f.tmp; mv f.tmp f", "echo new > f.tmp; rm f.tmp", "echo new > f.tmp; ln f.tmp g; rm f.tmp",
+          "echo new > f.tmp; sync f.tmp; mv f.tmp f", "echo new > f.tmp; sync f.tmp; rm f.tmp",
+          "echo new > f.tmp; ln -s f link; mv f.tmp link", "echo new > g.tmp; mv g.tmp f.tmp; mv f.tmp f",
+          "exec 3> f.tmp; echo new >&3; mv f.tmp f", "ln f f.tmp || true", "ln -s f f.tmp; rm f.tmp",
+          "mv f f.tmp; mv f.tmp f", "rm f; rmdir $PWD || true"]
+
+
+@pytest.mark.parametrize("options", [[], ["--write-back"], DEFERRED], ids=["default", "write-back", "deferred"])
+def test_a_lost_deletion_is_reported_exactly_while_the_store_has_its_object(zc, bucket, options):
+    for number in range(len(REUSES)):
+        bucket.put(f"{number}/f.tmp", b"old")
+    m = bucket.mount("--metadata-ttl", "1h", *options)
+    for number, script in enumerate(REUSES):
+        with denying(bucket, "DeleteObject"):
+            sh(m, f"cd {number}; ls; mv f.tmp f")
+        sh(m, f"cd {number}; {script}")
+    wait_for(lambda: not staged_files(m))
+    stays = sorted(key for key, data in bucket.contents().items() if key.endswith("/f.tmp") and data == b"old")
+    assert {"0/f.tmp", "1/f.tmp"} <= set(stays) and (options or "3/f.tmp" not in stays)
+    assert lost(m, "undone_deletions") == stays
+    zc.fails("umount", m, words=f"still has {len(stays)} files", status=1)
+    m.ended()
+
+
+def test_a_lost_write_does_not_replace_the_lost_deletion_of_its_path(zc, bucket):
+    bucket.put("f", b"old")
+    m = bucket.mount("--prefetch", "off")
+    with denying(bucket, "DeleteObject", "GetObject"):
+        sh(m, "mv f g")
+    zc.ok("refresh", m)
+    lose_write(bucket, m, "f")
+    assert lost(m) == lost(m, "undone_deletions") == ["f"]
+    os.unlink(m.join("f"))
+    assert m.umount().returncode == 0
+
+
+@pytest.mark.parametrize("script, status", [
+    ("save new.tmp; mv new.tmp new", 0), ("save new.tmp; sync new.tmp; mv new.tmp new", 74),
+    ("save old.tmp; mv old.tmp old", 74), ("exec 3> data; save /dev/fd/3; mv data new", 74)],
+    ids=["trial", "synced", "replaced", "final name"])
+def test_only_an_object_that_zcache_alone_has_created_fails_no_job(zc, bucket, script, status):
+    bucket.put("old.tmp", b"old")
+    point, cache = zc.place()
+    job = f'cd {point}; save() {{ head -c {40 * MIB} /dev/zero >> "$1"; }}; {script}'
+    with denying(bucket, "DeleteObject"):
+        result = zc.run("run", "--writable", "--cache-dir", cache, f"s3://{bucket.name}", point, "--",
+                        "bash", "-ec", job, env=bucket.proxy.env())
+    assert result.returncode == status, result.stderr
+    assert ("warning: the store keeps 1 temporary object" in result.stderr) == (status == 0)
 
 
 @pytest.mark.parametrize("rows", [2000, 17000], ids=["not copied", "partly copied"])
@@ -225,9 +323,7 @@ def test_a_refused_first_write_is_reported_only_under_a_final_name(zc, bucket, n
         sh(m, f"! mv {name} last")
         filler.truncate(0)
     assert lost(m) == reported
-    for path in reported:
-        assert "'touch' each file and delete it" in zc.ok("staged", "list", m).stderr
-        sh(m, f"touch {path}; rm {path}")
+    give_up(m)
     assert m.umount().returncode == 0 and bucket.contents() == {"last": b"intact"}
 
 
@@ -248,7 +344,7 @@ def test_no_change_of_names_or_attributes_publishes_a_marker_before_its_data(buc
 
 
 @pytest.mark.parametrize("remount", ["never", "after both", "after each"])
-def test_a_retry_behind_a_rejected_save_stops_no_deletion_or_rename_elsewhere(zc, bucket, remount):
+def test_a_rejected_save_stops_no_automatic_retry_deletion_or_rename_elsewhere(zc, bucket, remount):
     def mount(**place):
         return zc.mount(f"s3://{bucket.name}", "--writable", "--write-timeout", "2s", server=bucket.proxy, **place)
 
@@ -272,13 +368,75 @@ def test_a_retry_behind_a_rejected_save_stops_no_deletion_or_rename_elsewhere(zc
         if remount == "after each" or (remount, name) == ("after both", "metrics"):
             m = mount_again(m)
     outage = False
-    if remount == "after each":  # the save of an earlier job holds back nothing
-        wait_for(lambda: "metrics" in bucket.contents())
-    else:
-        wait_for(lambda: "must follow data/index" in zc.ok("staged", "list", m).stdout)
+    wait_for(lambda: "metrics" in bucket.contents())
     sh(m, "rm run/step-0; echo weights > final.tmp; mv final.tmp final")
     stored = {name for name in bucket.contents() if not name.endswith("/")}
-    assert stored == {"data/train", "final"} | ({"metrics"} if remount == "after each" else set())
+    assert stored == {"data/train", "final", "metrics"}
     bucket.proxy.filter = bucket.filter
     zc.ok("staged", "retry", m)
     assert {"data/index", "metrics"} <= set(bucket.contents())
+
+
+@pytest.mark.parametrize("refusal, retry", [
+    *((DENIED, retry) for retry in ["rename", "command", "unmount", "upgrade", "remount", "command in the next mount"]),
+    (Rejection(403, "QuotaExceeded"), "command")], ids=lambda value: value if isinstance(value, str) else value.code)
+def test_a_refusal_that_its_writer_has_seen_holds_back_no_save_that_an_outage_has_failed(zc, bucket, refusal, retry):
+    def mount():
+        return bucket.mount("--write-timeout", "1s", point=point, cache=cache)
+
+    def unmount():
+        zc.fails("umount", m, words="does not have", status=1)
+        m.over = True
+
+    bucket.put("data/train", b"old")
+    point, cache = zc.place()
+    m = mount()
+    for name, rejection in ("data/index", refusal), ("model", BUSY):
+        bucket.rejections[name] = rejection
+        with pytest.raises(OSError):
+            Path(m.join(name)).write_bytes(b"new")
+    if retry in ("remount", "command in the next mount"):
+        bucket.rejections["data/index"] = BUSY
+        unmount()
+        bucket.rejections["data/index"] = refusal
+        m = mount()
+    if retry == "upgrade":
+        upgrade_to(m, bucket, zc.binary)
+    if retry in ("rename", "command in the next mount"):
+        zc.fails("staged", "retry", m, status=1)
+        sh(m, "echo model > latest.tmp; ! mv latest.tmp latest")
+    del bucket.rejections["model"]
+    if retry == "rename":
+        sh(m, "mv latest.tmp latest")
+    elif retry.startswith("command"):
+        zc.fails("staged", "retry", m, words="data/index", status=1)
+    if retry in ("unmount", "upgrade", "remount"):
+        unmount()
+    assert bucket.stored_keys()[0] == "model" and "data/index" not in bucket.contents()
+    bucket.rejections.clear()
+    if m.over:
+        m = mount()
+    zc.ok("staged", "retry", m)
+
+
+@pytest.mark.parametrize("seen", [False, True])
+def test_a_retry_follows_an_unseen_refusal_and_a_refused_retry_any(zc, bucket, seen):
+    """A shell ignores the error of its close. Behind a seen refusal, the file stops no deletion or rename elsewhere."""
+    for name in "data/train", "run/step-0":
+        bucket.put(name, b"old")
+    m = bucket.mount("--write-timeout", "1s")
+    bucket.rejections = {"data/index": DENIED, "latest": DENIED if seen else BUSY}
+    if seen:
+        with pytest.raises(PermissionError):
+            Path(m.join("data/index")).write_bytes(b"new")
+    else:
+        sh(m, "echo new > data/index")
+    sh(m, "echo new > latest")
+    wait_for(lambda: not any(file["writing"] or file["uploading"] for file in staged_files(m).values()))
+    del bucket.rejections["latest"]
+    zc.fails("staged", "retry", m, words="latest: it must follow data/index", status=1)
+    if seen:
+        sh(m, "rm run/step-0; echo weights > final.tmp; mv final.tmp final")
+    assert "latest" not in bucket.contents()
+    bucket.rejections.clear()
+    zc.ok("staged", "retry", m)
