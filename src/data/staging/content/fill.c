@@ -254,7 +254,10 @@ static int wait_for(struct zc_object *o, uint64_t at, uint64_t end)
     int r = zc_object_request(o, at, end - at, false, ZC_PRIO_DEMAND, &w.waiter);
     while (r == 0 && sem_wait(&w.came) < 0)
         continue; /* interrupted by a signal */
-    return r == 0 ? w.err : r;
+    if (r != 0)
+        return r;
+    /* A busy store's -EAGAIN is final after its timeout, but the caller would take it for an eviction. */
+    return w.err == -EAGAIN ? -EIO : w.err;
 }
 
 int fill_now(struct zc_staged *f, struct zc_object *o, uint64_t at, uint64_t end)

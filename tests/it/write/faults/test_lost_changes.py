@@ -15,7 +15,7 @@ from support.advice import advised_commands
 from support.data import MIB
 from support.recorded_bucket import BUSY, DEFERRED, DENIED, recorded_bucket, staged_files  # noqa: F401
 from support.releases import release_binary
-from support.zcache import Zcache, wait_for
+from support.zcache import HANG_S, Zcache, wait_for
 
 pytestmark = pytest.mark.nightly
 
@@ -55,6 +55,16 @@ def give_up(m):
 def upgrade_to(m, bucket, binary):
     m.zc.ok("upgrade", "--program", binary, m, env=bucket.proxy.env())
     m.pid = m.status()["pid"]
+
+
+def test_a_write_to_a_range_that_a_busy_store_withholds_fails(bucket):
+    bucket.put("labels", bytes(17 * MIB))
+    m = bucket.mount("--prefetch", "off", "--read-timeout", "1s")
+    with contextlib.suppress(OSError), open(m.join("labels"), "r+b", buffering=0) as file:
+        bucket.proxy.filter = lambda request: BUSY if request.operation == "GetObject" else None
+        writer = subprocess.run(["dd", "if=/dev/urandom", "count=1"], stdout=file, timeout=HANG_S, check=False)
+    assert writer.returncode == 1 and lost(m) == ["labels"]
+    give_up(m)
 
 
 @pytest.mark.parametrize("end", ["umount", "upgrade", "removal"])
