@@ -3,20 +3,26 @@
 at that request, and in a full cache.
 
     refusal   The store denies all further requests with that method.
+    denial    The store denies all further requests with that method and key.
     outage    The store fails all requests until the program's step has ended.
     blackout  The store fails all further requests.
     cache     The store works, but another file leaves only so many KiB of the cache.
 
-Each run has its own mount, and ends with an unmount. If that leaves staged files, the user mounts again and follows
-zcache's advice. The checks hold whichever calls fail, so a timeout on a slow machine is merely another fault."""
+In a pair, a different fault of the store starts at one of the later requests that the first fault lets pass.
+
+Each run has its own mount. After the job, the user follows zcache's advice on lost changes, and unmounts. If that
+leaves staged files, the user follows the advice on them too. The checks hold whichever calls fail, so a timeout on a
+slow machine is merely another fault."""
 
 import asyncio
+import collections
 import contextlib
 import functools
 import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import subprocess
 import tempfile
@@ -38,7 +44,8 @@ from .small_programs import DATA_BYTES, MARKER_BYTES, SMALL_PROGRAMS, database
 from .store import Bucket, Proxy
 from .trees import DIRECTORY, matches, read_tree, write_tree
 
-STORE_FAULTS = ["refusal", "outage", "blackout"]
+OUTAGES = ["outage", "blackout"]
+STORE_FAULTS = ["refusal", "denial", *OUTAGES]
 FREE_KIB = [0, 64, 600, 4096]  # no file fits; no write does; a journal does; the end of a large file does
 FULL_CACHE_BYTES = 12 * MIB
 RUNS_AT_ONCE = 8  # most of them wait for a timeout
@@ -51,33 +58,49 @@ class FaultCase(NamedTuple):
     program: str
     fault: str = "none"
     number: int = 0  # of the request, or the free KiB of the cache
+    second: str = ""  # the other fault of a pair
+    later: int = 0  # the number of its request, among those that the first fault has let pass since its start
 
     def __str__(self):
-        return "-".join(map(str, self))
+        return "-".join(map(str, self if self.second else self[:4]))
 
 
 class FaultyBucket(Bucket):
-    """Counts the requests from `arm` on, and injects the case's fault."""
+    """Counts the requests from `arm` on, and injects the case's faults."""
 
     def __init__(self, root, tree, case):
         super().__init__(root, tree, "fast", "")
-        self.case, self.count, self.armed = case, 0, False
-        self.failing = None  # the method that started the fault
+        self.count, self.armed = 0, False  # the count omits the requests that an earlier fault rejects
+        first = case.number if case.fault in STORE_FAULTS else 0
+        self.starts = {first: case.fault, first + case.later: case.second or case.fault}
+        self.faults = {}  # the active ones, with the method and the key that started them
+        self.rejected = collections.defaultdict(set)  # key -> the kinds of rejections of its uploads
         self.has_space = True  # for more than markers
         self.removed = False  # the proxy may still have requests of the daemons that have exited
+
+    def repair(self):
+        self.armed, self.faults = False, {}
+
+    def _fault(self, method, key):
+        faults = dict(self.faults)  # the job's thread ends them
+        if any(name in faults for name in OUTAGES):
+            return "failing"
+        if faults.get("denial") == (method, key) or faults.get("refusal", [None])[0] == method:
+            return "denied"
+        return None
 
     def rejection(self, method, key, body):
         if self.removed:
             return "denied"
-        if self.armed:
+        if self.armed and not self._fault(method, key):
             self.count += 1
-            if self.case.fault in STORE_FAULTS and self.count == self.case.number:
-                self.failing = method
-        if self.failing == method and self.case.fault == "refusal":
-            return "denied"
-        if self.failing and self.case.fault != "refusal":
-            return "failing"
-        return "quota" if not self.has_space and len(body) > MARKER_BYTES else None
+            if self.count in self.starts:
+                self.faults[self.starts[self.count]] = method, key
+        if not (kind := self._fault(method, key)):
+            return "quota" if not self.has_space and len(body) > MARKER_BYTES else None
+        if method in ("PUT", "POST"):
+            self.rejected[key].add(kind)
+        return kind
 
 
 def files_of(tree):
@@ -105,6 +128,8 @@ class FaultRun:
         self.trace, self.faults = self.bucket.trace, []
         self.succeeded = False  # the job and its unmount
         self.job_states = 0  # the number of the store's states at the end of the job
+        self.saw_refusal = False  # a program of the job has reported one
+        self.given_up = set()  # the paths of the lost changes that the user has given up
 
     def __str__(self):
         return "\n    ".join([f"{self.case}: {self.faults}", *self.trace])
@@ -149,26 +174,35 @@ class FaultRun:
         for step in self.program.steps():
             result = self.lab.execute(step, self.point)
             self.trace.append(f"{step}: {result.returncode} {result.stderr.strip()}")
-            if self.case.fault == "outage":
-                self.bucket.failing = None
+            self.saw_refusal |= "Permission denied" in result.stderr
+            self.bucket.faults.pop("outage", None)
             if result.returncode:
                 return False
         return True
 
+    def _stored(self):
+        return files_of(self.bucket.states[-1])
+
     def _check_result(self, when):
         if self.program.limit and re.search(self.program.limit, "\n".join(self.trace)):
             return
-        if paths := differing(files_of(self.bucket.states[-1]), self.expected):
+        if paths := [path for path in differing(self._stored(), self.expected) if path not in self.given_up]:
             self.faults.append(f"{when}, but the store differs in {paths}")
+
+    def _passes_refusal(self, path):
+        """Returns whether only an outage has failed the file, beside a refusal that the job has seen."""
+        return self.case.mode == "default" and self.saw_refusal and self.bucket.rejected[path] == {"failing"}
 
     def _check_markers(self):
         program, states = self.program, self.bucket.states
+        # Without the outage, such a marker would have been stored during the job.
+        is_excused = self.saw_refusal and "failing" in self.bucket.rejected[program.marker]
         marked = [version for version in (states[0], self.expected) if program.marker in version]
         for number, state in enumerate(states):
             for version in marked:
                 data = {path: content for path, content in version.items() if matches(path, program.data)}
                 if state.get(program.marker) == version[program.marker] and not data.items() <= state.items():
-                    if not (program.marks_blindly and number < self.job_states):
+                    if not (program.marks_blindly and (number < self.job_states or is_excused)):
                         self.faults.append(f"state {number} has {program.marker} without its data")
                     return
 
@@ -176,10 +210,49 @@ class FaultRun:
         return next((record.parent for record in self.cache.glob("*.staged/*.rec")), None)
 
     def _check_next_job(self):
-        """A rejected empty file has nothing that a later job could upload."""
+        """A rejected empty file has nothing that a later job could upload, and a handled refusal strands no file."""
         [left] = json.loads(self._zcache("staged", "list", "--json", self._staging_directory()).stdout)["unmounted"]
-        if self.case.fault == "refusal" and not any(file["size"] for file in left["files"]):
+        is_rejected = self.case.fault in ("refusal", "denial") and not self.case.second
+        if is_rejected and not any(file["size"] for file in left["files"]):
             self.faults.append("a rejected empty file is left to the next job")
+        for file in left["files"]:
+            obstacle = re.search(r"must follow (\S+),", file.get("error", ""))
+            if obstacle and self.bucket.rejected[obstacle[1]] == {"denied"} and self._passes_refusal(file["path"]):
+                self.faults.append(f"{file['path']} is stranded behind a refusal that the job has seen")
+
+    def _lost_changes(self):
+        """Returns the paths of the lost writes and of the lost deletions, and whether any file is staged."""
+        listing = json.loads(self._zcache("staged", "list", "--json", self.point).stdout)
+        writes, deletions = ({entry["path"] for entry in listing.get(kind, [])}
+                             for kind in ("lost_writes", "undone_deletions"))
+        return writes, deletions, bool(listing["files"])
+
+    def _settle_lost_changes(self, job_succeeded):
+        """Checks that the listed changes are lost, and follows the advice. Half of the cases repeat the deletions."""
+        writes, deletions, has_staged_files = self._lost_changes()
+        if not writes and not deletions:
+            return
+        stored = self._stored()
+        intact = {path for path in writes if job_succeeded and stored.get(path) == self.expected.get(path)}
+        if paths := intact | (deletions - set(stored)):
+            self.faults.append(f"false alarm: no change of {sorted(paths)} is lost")
+        advice = self._zcache("staged", "list", self.point).stderr
+        if "'touch' each file and delete it" in advice:  # release 0.9.0
+            self.lab.execute(f"touch {shlex.join(writes)}; rm {shlex.join(writes)}", self.point)
+            self.given_up = writes
+        elif "run 'zcache refresh'" in advice and not (writes or has_staged_files or self.case.number % 2):
+            self.bucket.repair()
+            self._zcache("refresh", self.point)
+            self.lab.execute(f"rm {shlex.join(deletions)}", self.point)
+        elif commands := list(advised_commands(advice.partition("zcache: warning:")[2], self.directory)):
+            for command in commands:
+                self._zcache(*command)
+            self.given_up = writes | deletions
+        else:
+            return  # an earlier release, whose unmount reports the changes
+        remaining_writes, remaining_deletions, _ = self._lost_changes()
+        if paths := (writes & remaining_writes) | (deletions & remaining_deletions):
+            self.faults.append(f"the advice does not end the reports of {sorted(paths)}")
 
     def _follow_advice(self, place):
         """Returns whether all advised commands were successful uploads."""
@@ -202,29 +275,38 @@ class FaultRun:
         self._check_next_job()
         if self.program.marker:
             self._recover_without_space()
+        uploaded = True
+        if self.case.number % 2 and (directory := self._staging_directory()):  # as the unmount advises
+            uploaded = self._follow_advice(directory)
         self._mount()
-        uploaded = self._follow_advice(self.point)
+        uploaded &= self._follow_advice(self.point)
         if self._zcache("umount", self.point).returncode:
             self.faults.append("the unmount fails after the advised commands")
         elif owes_only_staged_files and uploaded:
             self._check_result("the job and the advised commands have succeeded")
 
     def _observe(self):
-        if self.case.fault in ("outage", "blackout"):
+        if self.case.fault in OUTAGES or self.case.second in OUTAGES:
             self._mount_with_short_timeouts()
         else:
             self._mount()
         with self._full_cache() if self.case.fault == "cache" else contextlib.nullcontext():
             job_succeeded = self._run_job()
         self.job_states = len(self.bucket.states)
+        needed = set(self._stored()) & set(self.expected)
+        self._settle_lost_changes(job_succeeded)
         unmount = self._zcache("umount", self.point)
-        self.bucket.armed, self.bucket.failing = False, None
-        self.succeeded = job_succeeded and unmount.returncode == 0
-        if self.succeeded:
+        self.bucket.repair()
+        self.succeeded = job_succeeded and unmount.returncode == 0 and not self.given_up
+        if job_succeeded and unmount.returncode == 0:
             self._check_result("the job and the unmount have succeeded")
+        elif job_succeeded and self._stored() == self.expected:
+            self.faults.append("false alarm: the unmount fails, but the store has the job's result")
         if self._staging_directory():
             # The unmount reports staged files and lost changes in one line each.
             self._recover(job_succeeded and unmount.stderr.count("is unmounted, but") == 1)
+        if paths := needed - set(self._stored()):
+            self.faults.append(f"the advice has deleted {sorted(paths)}")
         if self.case.mode == "default":
             self._check_markers()
 
@@ -300,3 +382,12 @@ class FaultLab:
                       for fault in STORE_FAULTS for number in range(1, run.bucket.count + 1)]
             cases += [run.case._replace(fault="cache", number=free) for free in FREE_KIB]
         return cases
+
+
+def pairs_of(cases):
+    """Returns the pairs of different faults that begin with one of the single faults of FaultLab.cases."""
+    requests = collections.Counter(case.program for case in cases if case.fault == "outage")
+    return [case._replace(second=second, later=later)
+            for case in cases if case.fault != "blackout" for second in STORE_FAULTS if second != case.fault
+            # A fault adds requests, such as the retries at the unmount.
+            for later in range(1, requests[case.program] + 2 - (0 if case.fault == "cache" else case.number))]

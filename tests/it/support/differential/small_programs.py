@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The programs of the fault enumeration. They are small, because each runs three times per request.
+"""The programs of the fault enumeration. They are small, because each runs four times per request.
 
 Each line of a script is a step, and the job stops at the first step that fails. `careless` is jobs/careless.py. $IN has
 the file `data`, and the database `db`."""
@@ -82,6 +82,13 @@ SMALL_PROGRAMS = {program.name: program for program in [
     SmallProgram("move_saved_file", tree("old"), 'cp "$IN/data" new\nmv new old'),
     SmallProgram("move_open_file", tree("log"), "exec 3>> log; echo line >&3; mv log log.1"),
     SmallProgram("careless_replace", tree("last"), f"careless save last.tmp {MIB}\nmv last.tmp last"),
+    SmallProgram("reused_name", tree("last"), """
+        cat "$IN/data" > last.tmp; sync last.tmp; mv last.tmp last
+        cat "$IN/db" > last.tmp; mv last.tmp last
+        echo unused > last.tmp; rm last.tmp"""),
+    SmallProgram("optional_cache", tree("data/train"), f"""
+        careless save data/cache {DATA_BYTES}
+        careless save model {DATA_BYTES}"""),
     SmallProgram("delete_open_file", tree("a", "b"), "exec 3< a; rm a"),
     SmallProgram("marker", tree("table/part-0"), 'cp "$IN/data" table/part-1\ntouch table/_SUCCESS',
                  "table/_SUCCESS", "table/part-*"),
