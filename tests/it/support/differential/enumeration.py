@@ -74,7 +74,7 @@ class FaultyBucket(Bucket):
         first = case.number if case.fault in STORE_FAULTS else 0
         self.starts = {first: case.fault, first + case.later: case.second or case.fault}
         self.faults = {}  # the active ones, with the method and the key that started them
-        self.rejected = collections.defaultdict(set)  # key -> the kinds of rejections of its uploads
+        self.rejected = collections.defaultdict(set)  # key -> the kinds of rejections of its requests
         self.has_space = True  # for more than markers
         self.removed = False  # the proxy may still have requests of the daemons that have exited
 
@@ -98,8 +98,7 @@ class FaultyBucket(Bucket):
                 self.faults[self.starts[self.count]] = method, key
         if not (kind := self._fault(method, key)):
             return "quota" if not self.has_space and len(body) > MARKER_BYTES else None
-        if method in ("PUT", "POST"):
-            self.rejected[key].add(kind)
+        self.rejected[key].add(kind)
         return kind
 
 
@@ -196,7 +195,7 @@ class FaultRun:
     def _check_markers(self):
         program, states = self.program, self.bucket.states
         # Without the outage, such a marker would have been stored during the job.
-        is_excused = self.saw_refusal and "failing" in self.bucket.rejected[program.marker]
+        is_excused = self._passes_refusal(program.marker)
         marked = [version for version in (states[0], self.expected) if program.marker in version]
         for number, state in enumerate(states):
             for version in marked:
@@ -280,7 +279,13 @@ class FaultRun:
             uploaded = self._follow_advice(directory)
         self._mount()
         uploaded &= self._follow_advice(self.point)
-        if self._zcache("umount", self.point).returncode:
+        unmount = self._zcache("umount", self.point)
+        if any(f"/{path} already exists" in unmount.stderr for path in self.given_up):
+            # A resumed upload has met the object of a lost deletion, and only the user can choose between them.
+            self._follow_advice(self._staging_directory())
+            if self._staging_directory():
+                self.faults.append("a conflict remains after the advised commands")
+        elif unmount.returncode:
             self.faults.append("the unmount fails after the advised commands")
         elif owes_only_staged_files and uploaded:
             self._check_result("the job and the advised commands have succeeded")
