@@ -140,7 +140,7 @@ def test_removing_the_source_completes_a_deletion_only_after_its_save(zc, stores
             zc.ok("source", "remove", m, "/a")
             assert (bucket.get("save"), bucket.get("d/f")) == (b"new", None)
         else:
-            zc.fails("source", "remove", m, "/a", words=["does not have 1 file", "delete 'd/f'$"], status=1)
+            zc.fails("source", "remove", m, "/a", words=["does not have 1 file", "has 1 file .* 'd/f'$"], status=1)
             bucket.reject(None)
             zc.ok("source", "add", m, source, env=proxy.env())
             wait_for(lambda: bucket.get("save") == b"new")
