@@ -384,7 +384,11 @@ void zc_daemon_cluster_depart(struct zc_daemon *d)
         zc_stage_get_stats(d->stage, &stage);
     /* Saves need the uplink, and perhaps all of a scheduler's grace period. */
     bool saves = stage.unsent > stage.quarantined;
-    zc_peer_depart(d->peer, saves ? 0 : ZC_MIN(d->cfg->plan->o.drain_time, CLUSTER_DEPARTURE_NS));
+    pthread_mutex_lock(&d->lock);
+    bool drained = d->leave != NULL; /* its time limit, or a second signal, has ended the wait */
+    pthread_mutex_unlock(&d->lock);
+    int64_t most_ns = ZC_MIN(d->cfg->plan->o.drain_time, CLUSTER_DEPARTURE_NS);
+    zc_peer_depart(d->peer, saves || drained ? 0 : most_ns);
 }
 
 void zc_daemon_cluster_quit(struct zc_daemon *d)

@@ -22,8 +22,8 @@ bool zc_daemon_cluster_drain(struct zc_daemon *d);
 bool zc_daemon_cluster_left(struct zc_daemon *d);
 /* Ends the drain: the other nodes stop fetching this node's data. */
 void zc_daemon_cluster_drained(struct zc_daemon *d);
-/* Blocks for a few seconds at most, while idle owners pull the pieces that this node holds. Call it
- * before zc_frontend_exit, which ends all transfers. */
+/* Blocks for a few seconds at most, while idle owners pull the pieces that this node holds, unless
+ * the node has drained. Call it without d->lock, and before zc_frontend_exit, which ends all transfers. */
 void zc_daemon_cluster_depart(struct zc_daemon *d);
 /* Leaves the cluster permanently and closes the cluster ports, while the mount keeps running. It
  * blocks. */

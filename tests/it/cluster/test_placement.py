@@ -140,6 +140,23 @@ def test_a_silent_owner_delays_an_unmount_only_briefly(cluster):
         os.kill(owner.pid, signal.SIGCONT)
 
 
+def test_a_second_signal_ends_all_waiting_for_owners(cluster):
+    cluster.grow(4, "--log-level", "info")
+    *owners, reader = cluster.nodes
+    cluster.epoch([reader])
+    for owner in owners:
+        os.kill(owner.pid, signal.SIGSTOP)
+    try:
+        os.kill(reader.pid, signal.SIGTERM)
+        wait_for(lambda: "cluster: draining" in cluster.zc.log_tail())
+        with no_timer_of(2):
+            os.kill(reader.pid, signal.SIGTERM)
+            reader.ended()
+    finally:
+        for owner in owners:
+            os.kill(owner.pid, signal.SIGCONT)
+
+
 @pytest.mark.parametrize("event", [Cluster.meet, Cluster.restart, Cluster.upgrade],
                          ids=["growth", "restart", "upgrade"])
 def test_joining_nodes_read_their_pieces_from_the_previous_owner(cluster, event):
