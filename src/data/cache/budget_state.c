@@ -30,6 +30,11 @@ uint64_t zc_cache_usable_bytes(const struct zc_cache *c)
     return usable - ZC_MIN(usable, retained);
 }
 
+bool zc_cache_deduplicates(const struct zc_cache *c)
+{
+    return c->content.enabled;
+}
+
 bool zc_cache_under_pressure(const struct zc_cache *c)
 {
     int64_t at = c->pressed_ns;

@@ -131,6 +131,8 @@ enum zc_cobj_state { ZC_COBJ_PARTIAL, ZC_COBJ_COMPLETE };
 /* Returns true if the object is complete on disk. This is only a hint, and costs one table
  * lookup. */
 bool zc_cache_has(struct zc_cache *c, struct zc_objid id);
+/* Returns true if equal files are stored once; see zc_cache_config.dedup. */
+bool zc_cache_deduplicates(const struct zc_cache *c);
 /* Gives a resident object the priority of one that `zcache warm` has just downloaded. */
 void zc_cache_renew(struct zc_cache *c, struct zc_objid id);
 /* Returns true if any part of the object is resident. This too is only a hint. */

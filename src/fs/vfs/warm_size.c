@@ -10,14 +10,16 @@
 
 #include <errno.h>
 #include <search.h>
+#include <string.h>
 
-#define SIZE_BLOCK 4096 /* the cache rounds each file up to this */
+#define SIZE_BLOCK 4096      /* the cache rounds each file up to this */
+#define SIZE_COPY_MIN ZC_MIB /* the versions of smaller files would take too much memory */
 
 struct size_walk {
     struct zc_vfs *v;
     struct zc_warm_size *size;
     bool may_repeat; /* one walk visits each file once, but several paths may overlap */
-    void *seen;      /* a tree of tsearch(3), whose keys are bits of object IDs */
+    void *seen;      /* a tree of tsearch(3), whose keys are hashes of object IDs and of versions */
     bool missing;    /* a file is not cached */
 };
 
@@ -30,13 +32,26 @@ static void size_keep_key(void *key)
 {
 }
 
-/* Returns 1 at the first call for an object, and then 0; or -ENOMEM. */
-static int size_is_new(struct size_walk *w, struct zc_objid id)
+/* Returns 1 at the first call with a hash, and then 0; or -ENOMEM. */
+static int size_is_new(struct size_walk *w, uint64_t hash)
 {
-    const void *key = (const void *)(uintptr_t)id.id.lo; /* NOLINT(performance-no-int-to-ptr) */
+    const void *key = (const void *)(uintptr_t)hash; /* NOLINT(performance-no-int-to-ptr) */
     if (tfind(key, &w->seen, size_compare))
         return 0;
     return tsearch(key, &w->seen, size_compare) ? 1 : -ENOMEM;
+}
+
+/* Returns true if an earlier file had the same version and size. The cache will probably store both
+ * once. If their bytes differ after all, the warm job stops when the cache is full. */
+static bool size_is_copy(struct size_walk *w, struct vfs_dir *d, uint32_t index, uint64_t bytes)
+{
+    char version[ZC_VERSION_MAX + 1];
+    if (bytes < SIZE_COPY_MIN || !zc_cache_deduplicates(w->v->cache))
+        return false;
+    pthread_mutex_lock(&d->lock);
+    vfs_entry_version(d, &d->entries[index], version);
+    pthread_mutex_unlock(&d->lock);
+    return version[0] && size_is_new(w, zc_hash64(bytes, version, strlen(version))) == 0;
 }
 
 static int size_dir(void *user, struct vfs_dir *d)
@@ -53,11 +68,13 @@ static int size_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t byt
     int r = size_dir(w, d);
     if (r < 0 || vfs_entry_objid(w->v, d, index, &id) < 0) /* staged, or removed meanwhile */
         return r;
-    r = w->may_repeat ? size_is_new(w, id) : 1;
+    r = w->may_repeat ? size_is_new(w, id.id.lo) : 1;
     if (r <= 0)
         return r;
     w->size->files++;
     w->size->bytes += bytes;
+    if (size_is_copy(w, d, index, bytes))
+        bytes = SIZE_BLOCK;
     if (!bytes || zc_cache_retains_some(cache, id) || zc_cache_is_marked(cache, id, w->size->mark))
         return 0;
     w->size->needed += (bytes + SIZE_BLOCK - 1) / SIZE_BLOCK * SIZE_BLOCK;

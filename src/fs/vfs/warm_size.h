@@ -10,7 +10,7 @@ struct zc_warm_size {
     unsigned mark; /* objects with this mark are part of the initial `needed` */
     _Atomic bool cancelled;
     _Atomic uint64_t files, bytes; /* listed so far */
-    _Atomic uint64_t needed;       /* their space in the cache, without that of pinned files */
+    _Atomic uint64_t needed;       /* their space in the cache, without pinned files and copies */
 };
 
 /* Lists the files that zc_warm_start would fetch, and counts each object once. Returns -ENOSPC as

@@ -357,6 +357,19 @@ def test_a_warm_up_that_cannot_fit_leaves_other_tenants_data(cluster):
 
 
 @pytest.mark.parametrize("cluster", [("--cache-size", "64MiB")], indirect=True)
+def test_equal_files_count_once_in_the_size_of_a_warm_up(cluster):
+    """The volume gains a fourth variant of a model. All variants have the same 20 MiB of weights."""
+    weights, pod = [os.urandom(4 << 20) for _ in range(5)], cluster.pod("warm")
+    for variant in range(4):
+        for i, data in enumerate(weights):
+            cluster.put(f"ours/models/{variant}/{i}", data)
+        pod.run("zcache", "refresh", "/mnt/data")
+        pod.run("zcache", "warm", "/mnt/data/models")
+        wait_for(lambda n=variant: cluster.node.daemon.status()["cache"]["deduplicated_bytes"] >= n * (19 << 20))
+    assert "(100.0%)" in pod.run("zcache", "status", "--cached", "/mnt/data/models")
+
+
+@pytest.mark.parametrize("cluster", [("--cache-size", "64MiB")], indirect=True)
 def test_the_attribute_warm_downloads_nothing_of_a_volume_that_cannot_fit(cluster):
     put_halves(cluster)
     cluster.volume("warm", attributes={"warm": "large"})
