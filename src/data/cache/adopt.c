@@ -79,7 +79,7 @@ int zc_cache_adopt(struct zc_cache *c, const struct zc_cache_file *f)
         zc_policy_resize(c->policy, slot, s->bytes);
         zc_policy_touch(c->policy, slot);
         content_add(c, slot, f->source);
-        source_sizes_add(&c->source_sizes, f->source, strlen(f->source), f->size);
+        s->source = source_sizes_add(&c->source_sizes, f->source, strlen(f->source), f->size);
     }
     pthread_cond_broadcast(&c->changed);
     pthread_mutex_unlock(&c->lock);

@@ -56,7 +56,7 @@ static int load_object(void *user, const struct index_object *o)
     }
     s->bytes = cache_charge(o->size, c->shift, complete ? NULL : o->bits);
     c->used += s->bytes;
-    source_sizes_add(&c->source_sizes, o->source, o->source_len, s->bytes);
+    s->source = source_sizes_add(&c->source_sizes, o->source, o->source_len, s->bytes);
     s->flags |= l->flags;
     c->unverified += (l->flags & SLOT_UNVERIFIED) != 0;
     r = zc_policy_add(c->policy, n, o->id.id.lo, s->bytes);

@@ -338,7 +338,7 @@ static int pin_new(struct zc_cache *c, struct zc_objid id, const char *source, c
         return r;
     }
     s->flags |= fingerprint << FINGERPRINT_SHIFT;
-    source_sizes_add(&c->source_sizes, source, strlen(source), size);
+    s->source = source_sizes_add(&c->source_sizes, source, strlen(source), size);
     cobj_attach(c, o, slot);
     zc_policy_touch(c->policy, slot);
     if (size == 0) {

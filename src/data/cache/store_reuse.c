@@ -18,6 +18,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/statvfs.h>
 
 #define REUSED_FILE "reused"
 #define REUSE_CANDIDATES 256
@@ -35,22 +36,39 @@ static bool reuse_has_staged_files(const struct store *s, const char *name)
     return d ? cache_dir_next(d) != NULL : errno != ENOENT;
 }
 
+/* Returns the size that the mount's cache could reach if it took a cache with `used` bytes. */
+static uint64_t reuse_capacity(const struct store *s, const struct zc_cache_config *cfg,
+                               uint64_t used)
+{
+    struct statvfs fs;
+    if (fstatvfs(s->parent, &fs) < 0)
+        return 0;
+    uint64_t available = (uint64_t)fs.f_bavail * fs.f_frsize + used;
+    uint64_t reserve = (uint64_t)((double)fs.f_blocks * (double)fs.f_frsize * cfg->free_ratio);
+    available -= ZC_MIN(available, zc_cache_floor(reserve, available, cfg->adaptive_floor));
+    return cfg->size ? ZC_MIN(cfg->size, available) : available;
+}
+
 /* Returns how many bytes of the mount's sources the cache `name` has, or 0 if it must stay as it is.
- * An index supports only one chunk size, and a smaller cache would evict the other mount's data. */
+ * An index supports only one chunk size, and a smaller cache would evict the other mount's data.
+ *
+ * Two jobs may share only a model or an output directory. If their data sets do not fit together,
+ * one of them takes more than half of the capacity. Its cache stays, because the jobs would otherwise
+ * evict each other's data at every turn, and the disk might lack the space to download it again. */
 static uint64_t reuse_gain(const struct store *s, const struct zc_cache_config *cfg,
                            const char *name, int dir, int lock)
 {
     struct marker m;
     struct stat st;
-    uint64_t used = 0;
     if (!marker_read(lock, &m) || !m.keep || m.machine != cfg->machine ||
         m.chunk != cfg->chunk_size || fstat(dir, &st) < 0 || st.st_uid != geteuid())
         return 0;
-    uint64_t bytes = source_sizes_match(dir, cfg, &used);
-    if (!bytes || (cfg->size && used > cfg->size) || reuse_has_staged_files(s, name) ||
-        cfg->has_pins(dir))
+    struct source_match data = source_sizes_match(dir, cfg);
+    if (!data.wanted || (cfg->size && data.used > cfg->size) ||
+        data.others > ZC_MAX(data.wanted, reuse_capacity(s, cfg, data.used) / 2) ||
+        reuse_has_staged_files(s, name) || cfg->has_pins(dir))
         return 0;
-    return bytes;
+    return data.wanted;
 }
 
 static int reuse_open_lock(int dir)

@@ -43,10 +43,11 @@ struct slot {
         uint64_t borrower;   /* unpinned and leased (always a complete object) */
         uint32_t next;       /* free slot: the next slot in the free list */
     } u;
-    uint32_t flags;   /* enum slot_flag; the upper half identifies the file (object_open.c) */
-    uint8_t used;     /* 0 if the slot is free */
-    uint8_t retained; /* enum slot_retention */
-    uint16_t mark;    /* see zc_cache_mark; 0: none */
+    uint32_t flags;        /* enum slot_flag; the upper half identifies the file (object_open.c) */
+    uint16_t used : 1;     /* 0 if the slot is free */
+    uint16_t retained : 2; /* enum slot_retention */
+    uint16_t source : 13;  /* the result of source_sizes_add */
+    uint16_t mark;         /* see zc_cache_mark; 0: none */
 };
 
 /* The cached blocks of an object's incomplete chunks; see blocks.h. */

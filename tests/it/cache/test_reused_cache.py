@@ -4,6 +4,7 @@
 import glob
 import json
 import os
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -136,6 +137,39 @@ def test_an_unsuitable_cache_is_left(node, case):
     assert node.job(names, *options, reads=names[0], **settings)
     assert cache["name"] in [c["name"] for c in node.caches()]
     assert not node.job(["data", "out"], *own, point=point)
+
+
+SMALL = "--chunk-size", "64KiB"
+
+
+def test_jobs_with_a_common_output_do_not_evict_each_others_data(node):
+    """The cache fits either data set, but not both. Each job writes more than its data set, and evicts it."""
+    def job(name):
+        m = node.mount([name, "out"], "--writable=/out", *SMALL, size="1536KiB")
+        for _ in range(12):
+            Path(m.join("out/checkpoint")).write_bytes(os.urandom(120_000))
+            node.zc.ok("free", m.join("out/checkpoint"))
+        node.read(m, "out")
+        downloaded = node.read(m, name)
+        m.keep = True
+        assert m.umount().returncode == 0
+        return downloaded
+
+    assert [job(name) for name in ("data", "other") * 2] == [True, True, False, False]
+
+
+def test_a_mount_leaves_a_data_set_that_the_disk_cannot_hold_twice(node):
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2200k,mode=700", "none", node.cache], check=True)
+    try:
+        options = "--allow-tmpfs", *SMALL
+        first = node.mount(["data", "out"], *options)
+        assert node.read(first) and node.read(first, "out")
+        first.umount()
+        service = node.mount("out", *options)
+        assert not node.job(["data", "out"], *options, point=first.path)
+        service.umount()
+    finally:
+        subprocess.run(["umount", "-l", node.cache], check=True)
 
 
 def test_a_cache_is_left_while_it_has_pins(node):
