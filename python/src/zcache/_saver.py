@@ -54,22 +54,33 @@ def _delete_leftover(path: Path) -> None:
         warnings.warn(f"cannot delete the temporary file of an earlier save: {error}", RuntimeWarning, stacklevel=1)
 
 
+def _temporaries(directory: Path, suffix: str) -> dict[Path, int]:
+    """Returns the temporary files of all savers, with their numbers. Release 0.9.0 appends no digits to them."""
+    matches = (re.fullmatch(r"(checkpoint-([0-9]+).*)\.tmp(\.[0-9]+)?", name) for name in os.listdir(directory))
+    return {directory / match[0]: int(match[2])
+            for match in matches if match and match[1] == _name(int(match[2]), suffix)}
+
+
+def _is_needless(number: int, stored: list[int], keep: int | None) -> bool:
+    """Returns whether a checkpoint is stored already, or `keep` would not cover it."""
+    return number in stored or (keep is not None and sum(each > number for each in stored) >= keep)
+
+
 def _prune(directory: Path, suffix: str, number: int, keep: int) -> None:
     """Deletes the files that checkpoint `number` makes obsolete. The temporary files go first, because zcache would
-    upload them before it deletes a checkpoint beside them."""
-    for name in os.listdir(directory):
-        match = re.fullmatch(r"(checkpoint-([0-9]+).*)\.tmp(\.[0-9]+)?", name)  # release 0.9.0 appends no digits
-        if match and match[1] == _name(int(match[2]), suffix) and int(match[2]) < number:
-            _delete_leftover(directory / name)
-    for old in [each for each in _numbers(directory, suffix) if each <= number][:-keep]:
+    upload them before it deletes a checkpoint beside them. Another saver may still be writing one that is needed."""
+    stored = [each for each in _numbers(directory, suffix) if each <= number]
+    for temporary, its_number in _temporaries(directory, suffix).items():
+        if its_number < number and _is_needless(its_number, stored, keep):
+            _delete_leftover(temporary)
+    for old in stored[:-keep]:
         (directory / _name(old, suffix)).unlink(missing_ok=True)
 
 
-def _is_overtaken(directory: Path, suffix: str, number: int, keep: int | None) -> bool:
-    """Returns whether another saver has stored a later checkpoint, and this one is either stored or obsolete."""
-    numbers = _numbers(directory, suffix)
-    later = sum(each > number for each in numbers)
-    return later > 0 and (number in numbers or (keep is not None and later >= keep))
+def _is_overtaken(temporary: Path, suffix: str, number: int, keep: int | None) -> bool:
+    """Returns whether another saver has made a save needless, and has therefore deleted its temporary file."""
+    stored = _numbers(temporary.parent, suffix)
+    return _is_needless(number, stored, keep) and (stored[-1] > number or not temporary.exists())
 
 
 def _is_on_zcache(directory: Path) -> bool:
@@ -123,8 +134,8 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
 
     `write` is torch.save by default. The file is named checkpoint-NUMBER, with at least nine digits and the suffix,
     and the directory is created if necessary. After each upload, the saver keeps the last `keep` checkpoints up to that
-    number, and deletes the temporary files of earlier numbers. If `keep` is None, it deletes only the temporary files
-    of its own failed saves."""
+    number, and deletes the temporary files that interrupted saves of this and earlier numbers have left. If `keep` is
+    None, it deletes only those of this number."""
     _check_suffix(suffix)
     if keep is not None and operator.index(keep) < 1:
         raise ValueError(f"keep must be at least 1, or None to keep all checkpoints, but is {keep}")
@@ -133,15 +144,24 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
     top = Path(directory).absolute()
     top.mkdir(parents=True, exist_ok=True)  # only once: after an unmount, a save must not go to the bare mount point
     uploads: list[futures.Future[None]] = []
+    inherited: dict[Path, int] = {}  # the temporary files that earlier jobs have left
+    with suppress(OSError):  # a job may lack the permission to list
+        inherited = _temporaries(top, suffix)
     unpublished: dict[int, Path] = {}  # the temporary files whose rename has not succeeded, by number
 
     def publish(temporary: Path, number: int) -> None:
         try:
             _rename_durably(temporary, top / _name(number, suffix))
-        except FileNotFoundError:  # another saver may have taken the file for a leftover
-            if not _is_overtaken(top, suffix, number, keep):
+        except FileNotFoundError:
+            if not _is_overtaken(temporary, suffix, number, keep):
                 raise
         unpublished.pop(number, None)
+        first = number if keep is None else 0
+        for leftover in [path for path, each in inherited.items() if first <= each <= number]:
+            del inherited[leftover]
+            _delete_leftover(leftover)
+        for failed in [each for each in list(unpublished) if first <= each < number]:
+            _delete_leftover(unpublished.pop(failed))
         if keep is not None:
             _prune(top, suffix, number, keep)
 

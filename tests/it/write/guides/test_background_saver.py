@@ -260,17 +260,45 @@ def test_a_second_saver_tears_no_checkpoint(bucket, tmp_path, place, second_save
     top = Path(bucket.mount(), "run") if place == "mount" else tmp_path
     with pytest.raises(error) if error else contextlib.nullcontext(), background_saver(top, write_halves) as first:
         first(b"\0half", 3)
-    expected = b"\0half" * 2 if second_saves == [3] else b"\0second"
     assert {path.name: path.read_bytes() for path in top.iterdir()} == {
-        Path(key(number)).name: expected for number in second_saves}
+        Path(key(number)).name: b"\0second" for number in second_saves}
+
+
+@pytest.mark.parametrize("place", ["mount", "local"])
+@pytest.mark.parametrize("second_saves, kept", [([3], {3: b"halfhalf"}), ([4], {3: b"halfhalf", 4: b"second"}),
+                                                ([4, 5], {4: b"second", 5: b"second"})])
+def test_a_running_saver_spares_a_needed_save_of_another(bucket, tmp_path, place, second_saves, kept):
+    def write_halves(data, file):
+        os.write(file.fileno(), data)
+        for number in second_saves:
+            second(b"second", number).result()
+        os.write(file.fileno(), data)
+
+    top = Path(bucket.mount(), "run") if place == "mount" else tmp_path
+    with background_saver(top, write_bytes) as second, background_saver(top, write_halves) as first:
+        first(b"half", 3)
+    assert {path.name: path.read_bytes() for path in top.iterdir()} == {
+        Path(key(number)).name: data for number, data in kept.items()}
 
 
 @pytest.mark.parametrize("keep", [2, None])
-def test_a_stored_checkpoint_removes_only_the_leftovers_of_earlier_numbers(bucket, keep):
+def test_a_restarted_job_leaves_no_copy_of_its_predecessors_refused_save(bucket, keep):
+    reject(bucket, 3, DENIED)
+    m = bucket.mount()
+    with pytest.raises(PermissionError), background_saver(Path(m, "run"), write_bytes, keep=keep) as save:
+        save(b"\0first", 3)
+    bucket.rejections.clear()
+    with background_saver(Path(m, "run"), write_bytes, keep=keep) as save:
+        save(b"\0second", 3)
+    assert m.umount().returncode == 0 and bucket.contents() == {key(3): b"\0second"}
+
+
+@pytest.mark.parametrize("keep", [2, None])
+def test_a_stored_checkpoint_removes_only_the_leftovers_up_to_its_number(bucket, keep):
     earlier = [key(1) + ".tmp", key(4) + ".tmp.4711"]  # release 0.9.0 has the first form
-    others = [key(5) + ".tmp", key(5) + ".tmp.1", key(6) + ".tmp.1", key(1) + ".tmp.old", key(1) + ".bak.tmp",
+    others = [key(6) + ".tmp.1", key(1) + ".tmp.old", key(1) + ".bak.tmp",
               "run/checkpoint-1.pt.tmp", "run/checkpoint-000000001.bin.tmp.1"]
-    for name in earlier + others:
+    for name in [*earlier, key(5) + ".tmp", key(5) + ".tmp.1", *others]:
         bucket.put(name, b"half")
     with background_saver(Path(bucket.mount(), "run"), write_bytes, keep=keep) as save:
         save(b"5", 5)
