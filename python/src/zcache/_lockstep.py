@@ -23,9 +23,8 @@ def _resume(loader: Iterable[object], device: str | Device) -> tuple[int, bool]:
     import torch
     import torch.distributed as dist
 
-    if (restored := _torchdata.restored_position(loader)) is None:
-        return 0, False
-    position, is_exhausted = restored
+    # Every rank takes part, because the loaders' types can differ: often only rank 0 has a progress bar.
+    position, is_exhausted = _torchdata.restored_position(loader)
     furthest = torch.tensor(2 * position + is_exhausted, device=device)
     dist.all_reduce(furthest, dist.ReduceOp.MAX)
     steps, epoch_has_ended = divmod(int(furthest), 2)

@@ -102,7 +102,7 @@ def test_mosaicml_streaming_reads_every_sample_from_a_read_only_mount(zc, compre
 def test_an_idle_rank_repeats_its_data_and_not_one_batch():
     """A weight of 0 does not stop the running statistics of batch normalization."""
     torch = mock.Mock(distributed=mock.Mock(get_world_size=lambda: 2))
-    torch.tensor.side_effect = ([2] * 3 + [1] * 6 + [0]) * 2  # the active ranks of each step
+    torch.tensor.side_effect = ([0] + [2] * 3 + [1] * 6 + [0]) * 2 + [0]  # the position, then each step's active ranks
     with mock.patch.dict(sys.modules, {"torch": torch, "torch.distributed": torch.distributed}):
         assert list(in_lockstep("abc", "cpu")) == list(zip("abcabcabc", [1] * 3 + [0] * 6))
         assert list(in_lockstep(iter("abc"), "cpu")) == list(zip("abccccccc", [1] * 3 + [0] * 6))
@@ -117,3 +117,10 @@ def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one(zc, load
     [torchdata] = glob.glob(f"{s3.CACHE}/torchdata/lib/python3*/site-packages")
     for differences in run_ranks(zc, "lockstep_resume.py", [[torchdata, size, *loaders.split()] for size in (2, 7, 5)]):
         assert differences == dict.fromkeys(loaders.split(), [])
+
+
+@pytest.mark.nightly
+def test_only_one_rank_may_have_a_progress_bar(zc):
+    [torchdata] = glob.glob(f"{s3.CACHE}/torchdata/lib/python3*/site-packages")
+    weights = run_ranks(zc, "lockstep_progress.py", [[torchdata, size] for size in (3, 5)])
+    assert weights == [[1, 1, 1, 0, 0], [1, 1, 1, 2, 2]]
