@@ -309,7 +309,7 @@ static bool run_watch_orphans(struct run *run)
     if (run->forwards) {
         run_helpers_protect_ranks(&run->helpers, &run->orphans);
         run_orphans_forward(&run->orphans);
-        run_helpers_stop(&run->helpers, &run->orphans, run->daemons.report.point);
+        run_helpers_stop(&run->helpers, &run->orphans);
     }
     return found;
 }
@@ -415,7 +415,7 @@ static void run_supervise_command(struct run *run)
         if (run_wait(run, RUN_POLL_MS, &info) && run->forwards) {
             run_orphans_note_detached(&run->orphans, run->child);
             if (info.ssi_signo == SIGTERM && (pid_t)info.ssi_pid != run->child)
-                run_helpers_record(&run->helpers, run->child, &run->orphans.detached);
+                run_helpers_record(&run->helpers, run->child);
             run_signals_forward(&info, run->child);
         }
     }

@@ -20,7 +20,7 @@ static bool pids_contain(const struct run_pids *pids, pid_t pid)
     return false;
 }
 
-static bool pids_add(struct run_pids *pids, pid_t pid)
+bool run_pids_add(struct run_pids *pids, pid_t pid)
 {
     if (!zc_resize(pids->at, pids->n + 1))
         return false;
@@ -37,7 +37,7 @@ static struct run_pids orphans_read_children(void)
         pid_t pid = (pid_t)strtol(word, NULL, 10);
         /* /proc may belong to another PID namespace, so the kernel has to confirm the child. */
         if (waitid(P_PID, (id_t)pid, &state, WEXITED | WNOHANG | WNOWAIT) == 0)
-            pids_add(&children, pid);
+            run_pids_add(&children, pid);
     }
     return children;
 }
@@ -106,7 +106,7 @@ bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, 
         if (pids_contain(&o->inherited, pid) || orphans_is_daemon(daemons, pid))
             continue;
         if (orphans_is_program(o, pid) || (linger && getsid(pid) == getsid(0)))
-            pids_add(&o->awaited, pid);
+            run_pids_add(&o->awaited, pid);
     }
     free(children.at);
     return o->awaited.n > 0;
@@ -117,7 +117,7 @@ void run_orphans_forward(struct run_orphans *o)
     for (size_t i = 0; i < o->awaited.n && o->signal.ssi_signo; i++) {
         pid_t pid = o->awaited.at[i];
         if (!pids_contain(&o->detached, pid) && !pids_contain(&o->signalled, pid) &&
-            pids_add(&o->signalled, pid))
+            run_pids_add(&o->signalled, pid))
             run_signals_forward(&o->signal, pid);
     }
 }
@@ -129,7 +129,7 @@ bool run_orphans_lacks_signal(const struct run_orphans *o, pid_t pid)
 
 void run_orphans_skip_signal(struct run_orphans *o, pid_t pid)
 {
-    pids_add(&o->signalled, pid);
+    run_pids_add(&o->signalled, pid);
 }
 
 void run_orphans_describe(const struct run_orphans *o, struct zc_buf *out)

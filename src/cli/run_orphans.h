@@ -22,6 +22,9 @@ struct run_orphans {
     int fatal_signal;               /* the command's, if its programs are awaited without limit */
 };
 
+/* Returns false without memory. */
+bool run_pids_add(struct run_pids *pids, pid_t pid);
+
 void run_orphans_free(struct run_orphans *o);
 /* Records the present children as inherited. Call it before the command starts. */
 void run_orphans_start(struct run_orphans *o);
@@ -34,7 +37,7 @@ void run_orphans_set_signal(struct run_orphans *o, const struct signalfd_siginfo
 bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool linger);
 /* Passes the job's last signal on, once, to the awaited processes that are not detached. */
 void run_orphans_forward(struct run_orphans *o);
-/* Returns true if a process is awaited, and run_orphans_forward has not signalled it. */
+/* Returns true if a process is awaited, and does not count as signalled. */
 bool run_orphans_lacks_signal(const struct run_orphans *o, pid_t pid);
 /* Makes run_orphans_forward treat a process as signalled. */
 void run_orphans_skip_signal(struct run_orphans *o, pid_t pid);

@@ -511,13 +511,9 @@ def test_a_terminals_signal_ends_the_run_and_spares_its_servers(start, options, 
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize(("prefix", "helper"),
-                         [([], "env --default-signal"), (["env", "--ignore-signal=INT,QUIT"], "")],
-                         ids=["no-background-job", "whole-job-in-background"])
-def test_a_possible_rank_gets_no_signal_and_delays_the_unmount_until_the_limit(start, bucket, work, prefix, helper):
-    wrapper = ["sh", "-c", f'{helper} sleep 900 & echo $! >helper; exec "$@"', "sh"]
-    job = start("--linger=1", prefix=prefix, wrapper=wrapper, cwd=work).ready()
-    wait_for(lambda: Path(f"/proc/{Path(work, 'helper').read_text().strip()}/comm").read_text() == "sleep\n")
+def test_an_unknown_process_gets_no_signal_and_delays_the_unmount_until_the_limit(start, bucket, work):
+    wrapper = ["sh", "-c", 'tail -f /dev/null & echo $! >helper; exec "$@"', "sh"]
+    job = start("--linger=1", wrapper=wrapper, cwd=work).ready()
     job.process.terminate()
     assert job.do("take() and save()") == MIB
     assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)

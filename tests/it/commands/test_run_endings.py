@@ -123,17 +123,17 @@ STARTS = {
     "exec": 'exec "$@"',
     "trap": '"$@" & trap "kill $!" TERM; wait $!; wait $!',
     "trap-without-wait": '"$@" & trap "kill $!; exit 0" TERM; wait',
+    "trap-all": """"$@" & trap 'kill $(jobs -p); exit 0' TERM; wait""",
     "killed": '"$@"; exit',
 }
+BOARD = "--logdir . --host 127.0.0.1 --port 0 --load_fast false 2>board & await grep -qs Press.CTRL board"
 # Each runs until it gets a signal, and keeps the script's output open. The script continues once it is running.
 HELPERS = {
     "sleep": "sleep 1000 &",
-    "loop": "while :; do sleep 1000; done &",
     "detached": "(sleep 1000 &)",
     "pipeline": "sleep 1000 2>&1 | cat &",
-    "python": f"{sys.executable} -c 'import time; open(\"up\", \"w\"); time.sleep(1000)' & await test -e up",
-    "tensorboard": f"{python_of('writers')} -m tensorboard.main --logdir . --host 127.0.0.1 --port 0 --load_fast false "
-                   "2>board & await grep -qs Press.CTRL board",
+    "tensorboard": f"{Path(python_of('writers')).with_name('tensorboard')} {BOARD}",
+    "module": f"{python_of('writers')} -m tensorboard.main {BOARD}",
 }
 SCRIPT = '''
 await() {{ until "$@"; do sleep 0.1; done; }}
@@ -158,7 +158,7 @@ def terminate_script(zc, bucket, work, launcher, helper, start, tee=GUIDES_TEE):
     return stored
 
 
-@pytest.mark.parametrize("start", STARTS)
+@pytest.mark.parametrize("start", [name for name in STARTS if name != "trap-all"])
 @pytest.mark.parametrize("launcher", launchers("direct", "forwarding", "shell-forwarding", "shell-collective",
                                                "torchrun", "lightning"))
 def test_a_helper_ends_with_a_terminated_job_and_no_rank_loses_its_save(zc, bucket, work, launcher, start):
@@ -171,22 +171,42 @@ def test_each_kind_of_helper_ends_with_a_terminated_job(zc, bucket, work, helper
     terminate_script(zc, bucket, work, "direct", HELPERS[helper], start)
 
 
+# Unlike the trainer, it leaves SIGINT ignored. It saves two seconds later, and a second signal would kill it.
+ACTOR = """
+import signal, sys, time
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+open("up", "w")
+signal.sigwait([signal.SIGTERM])
+signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+time.sleep(3)
+open(sys.argv[1], "w").write("done")
+"""
+
+
+def test_a_rank_with_another_program_gets_no_second_signal(zc, bucket, work):
+    actor = f"""{sys.executable} -Sc '{ACTOR}' "$(dirname "${{@: -1}}")/actor" & await test -e up"""
+    assert terminate_script(zc, bucket, work, "direct", actor, "trap-all") == {"actor": b"done"}
+
+
 def test_a_tee_that_would_die_of_the_signal_does_not_get_it(zc, bucket, work):
     terminate_script(zc, bucket, work, "direct", HELPERS["sleep"], "exec", tee="tee")
 
 
-@pytest.mark.parametrize("monitor", ["sh -c 'echo busy; exec sleep 1000'", "(while :; do echo busy; sleep 1000; done)"],
-                         ids=["program", "loop"])
-def test_the_store_has_the_log_of_a_terminated_helper(zc, bucket, work, monitor):
-    helper = f'usage=$(dirname "${{@: -1}}")/usage; {monitor} >"$usage" 2>&1 & await test -s "$usage"'
+def test_the_store_has_the_log_of_a_terminated_helper(zc, bucket, work):
+    helper = """usage=$(dirname "${@: -1}")/usage; sh -c 'echo busy; exec sleep 1000' >"$usage" 2>&1 &
+                await test -s "$usage\""""
     assert terminate_script(zc, bucket, work, "direct", helper, "exec") == {"usage": b"busy\n"}
 
 
-@pytest.mark.parametrize("copy", ['cp input "$copy"', 'cat input >"$copy"', 'cat input | cat >"$copy"'],
-                         ids=["file", "redirection", "pipeline"])
-def test_a_background_copy_to_the_mount_finishes_after_a_terminated_job(zc, bucket, work, copy):
-    """A helper supplies the end of the input when it gets SIGTERM, after `zcache run` has decided about the copy."""
-    helpers = f"""copy=$(dirname "${{@: -1}}")/copy; mkfifo input; {copy} &
-                  (trap 'sleep 1; echo end >&3; exit' TERM; echo start >&3; while :; do sleep 0.1; done) 3>input &
-                  await test -s "$copy\""""
-    assert terminate_script(zc, bucket, work, "direct", helpers, "exec") == {"copy": b"start\nend\n"}
+# Each is idle, with no file of the mount open, until a second after the helper's end.
+LATE_SAVES = {
+    "evaluation": f"""{sys.executable} -Sc 'import sys, time; open("gate").read(); time.sleep(1)
+open(sys.argv[1], "w").write("done")' "$result\"""",
+    "uploader": """(cat gate; sleep 1; printf done >local; cp local "$result")""",
+}
+
+
+@pytest.mark.parametrize("program", LATE_SAVES)
+def test_a_background_program_saves_after_a_terminated_job(zc, bucket, work, program):
+    helpers = f'result=$(dirname "${{@: -1}}")/result; mkfifo gate; sleep 1000 >gate & {LATE_SAVES[program]} &'
+    assert terminate_script(zc, bucket, work, "direct", helpers, "exec") == {"result": b"done"}
