@@ -407,7 +407,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"drain-time", 0, ZC_OPT_DURATION, AT(drain_time), "TIME",
      "How long to keep serving after SIGTERM, so that other nodes can take over this node's data. "
-     "Default: 10s.",
+     "Any other unmount waits for them too, but at most 5s. Default: 10s.",
      0, 3600 * SECOND, .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"s3-gateway", 0, ZC_OPT_STRING, AT(s3_gateway), "[ADDRESS:]PORT",
      "Serve the files over the S3 API, with the sources as buckets. Without ADDRESS, listen only "
