@@ -51,17 +51,15 @@ void zc_cache_warming_end(struct zc_cache *c, unsigned number)
     pthread_mutex_unlock(&c->lock);
 }
 
-bool zc_cobj_join_warming(struct zc_cache *c, struct zc_cobj *o)
+void zc_cobj_join_warming(struct zc_cache *c, struct zc_cobj *o)
 {
     pthread_mutex_lock(&c->lock);
-    bool joins = c->warm_ups && o->slot != SLOT_NONE;
-    if (joins) {
+    if (c->warm_ups && o->slot != SLOT_NONE) {
         o->warming = true;
         zc_policy_insist(c->policy, o->slot);
         c->warm_joins++;
     }
     pthread_mutex_unlock(&c->lock);
-    return joins;
 }
 
 uint64_t zc_cache_warming_joins(struct zc_cache *c)

@@ -16,9 +16,9 @@
 unsigned zc_cache_warming_begin(struct zc_cache *c, unsigned earlier, uint64_t *bytes);
 void zc_cache_warming_end(struct zc_cache *c, unsigned number);
 /* Reports that a warm-up may have joined the download of an object that a reader or another node has
- * opened. Returns true if one is running. The object then gets its space as after zc_cobj_insist,
- * but bytes that were requested earlier may go to memory. zc_cache_warming_joins counts these joins. */
-bool zc_cobj_join_warming(struct zc_cache *c, struct zc_cobj *o);
+ * opened. If one is running, the object gets its space as after zc_cobj_insist, but bytes that were
+ * requested earlier may go to memory. zc_cache_warming_joins counts these joins. */
+void zc_cobj_join_warming(struct zc_cache *c, struct zc_cobj *o);
 uint64_t zc_cache_warming_joins(struct zc_cache *c);
 /* Returns true if the object is resident and has this mark. */
 bool zc_cache_is_marked(struct zc_cache *c, struct zc_objid id, unsigned number);

@@ -188,6 +188,9 @@ void zc_object_close(struct zc_object *o);
 int zc_object_open_background(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
                               const char *version, uint64_t size, struct zc_object **out);
 void zc_object_close_background(struct zc_object *o);
+/* Caches the bytes that another opener has downloaded into memory, as far as the cache has space.
+ * Blocks for the disk, so it must not be called from a waiter's callback. */
+void zc_object_store_from_memory(struct zc_object *opened);
 
 /* Returns true if all bytes are on disk, so that the backing file may be used for passthrough. */
 bool zc_object_complete(struct zc_object *o);

@@ -366,9 +366,8 @@ int zc_object_open_for(struct zc_fetch *f, struct zc_fetch_src *src, const char 
     pthread_mutex_unlock(&f->lock);
     if (fresh)
         object_destroy(fresh); /* another thread was first */
-    if (joined && why == ZC_FOR_WARM && o->cobj && !atomic_load(&o->complete) &&
-        zc_cobj_join_warming(f->cache, o->cobj) && o->uses_memory)
-        fetch_store_object(o);
+    if (joined && why == ZC_FOR_WARM && o->cobj && !atomic_load(&o->complete))
+        zc_cobj_join_warming(f->cache, o->cobj);
     if (r == 0 && (why == ZC_FOR_WARM || why == ZC_FOR_BACKGROUND))
         (*out)->shared->needs_disk = true;
     if (r == 0)

@@ -101,8 +101,11 @@ static void object_store_run(struct zc_job *job, bool ending)
     sem_post(&s->done);
 }
 
-void fetch_store_object(struct fetch_object *o)
+void zc_object_store_from_memory(struct zc_object *opened)
 {
+    struct fetch_object *o = opened->shared;
+    if (!o->cobj || !o->uses_memory || atomic_load(&o->complete))
+        return;
     struct object_store s = {.job.run = object_store_run, .o = o};
     sem_init(&s.done, 0, 0);
     if (zc_worker_post(&o->fetch->writer, &s.job, 0))

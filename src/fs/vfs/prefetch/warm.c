@@ -186,6 +186,7 @@ static int warm_open(struct engine_file *f, struct engine_run *run)
         r = vfs_entry_open(v, f->d, f->index, ZC_FOR_WARM, &f->o, NULL);
     if (r < 0)
         return r;
+    zc_object_store_from_memory(f->o);
     vfs_view_note(v, f->d, f->index, VIEW_REQUESTED);
     zc_container_of(f, struct warm_file, f)->came = warm_received(f->o);
     return zc_object_complete(f->o) || zc_object_fd(f->o) >= 0 ? 0 : -ENOSPC;
