@@ -41,8 +41,8 @@ static int size_is_new(struct size_walk *w, uint64_t hash)
     return tsearch(key, &w->seen, size_compare) ? 1 : -ENOMEM;
 }
 
-/* Returns true if an earlier file had the same version and size. The cache will probably store both
- * once. If their bytes differ after all, the warm job stops when the cache is full. */
+/* Returns true if an earlier file had the same size and the same ETag or digest, so that the cache
+ * stores both once. If their bytes differ after all, the warm job stops when the cache is full. */
 static bool size_is_copy(struct size_walk *w, struct vfs_dir *d, uint32_t index, uint64_t bytes)
 {
     char version[ZC_VERSION_MAX + 1];
@@ -51,7 +51,10 @@ static bool size_is_copy(struct size_walk *w, struct vfs_dir *d, uint32_t index,
     pthread_mutex_lock(&d->lock);
     vfs_entry_version(d, &d->entries[index], version);
     pthread_mutex_unlock(&d->lock);
-    return version[0] && size_is_new(w, zc_hash64(bytes, version, strlen(version))) == 0;
+    /* Any other version may be just a time and a size, which the shards of a data set share. */
+    const struct zc_backend *be = d->src->cfg.be;
+    bool of_content = be->commit || zc_backend_version_proof(be, version) != ZC_PROOF_NONE;
+    return of_content && size_is_new(w, zc_hash64(bytes, version, strlen(version))) == 0;
 }
 
 static int size_dir(void *user, struct vfs_dir *d)

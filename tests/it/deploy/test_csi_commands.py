@@ -4,6 +4,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import re
 import subprocess
 import threading
@@ -367,6 +368,18 @@ def test_equal_files_count_once_in_the_size_of_a_warm_up(cluster):
         pod.run("zcache", "warm", "/mnt/data/models")
         wait_for(lambda n=variant: cluster.node.daemon.status()["cache"]["deduplicated_bytes"] >= n * (19 << 20))
     assert "(100.0%)" in pod.run("zcache", "status", "--cached", "/mnt/data/models")
+
+
+@pytest.mark.parametrize("cluster", [("--cache-size", "64MiB")], indirect=True)
+def test_files_of_equal_size_and_time_count_separately_in_the_size_of_a_warm_up(cluster):
+    """versitygw has no ETags for files that it did not write, so these shards all have the same version."""
+    shards = pathlib.Path(cluster.proxy.upstream.data, cluster.bucket, "ours/shards")
+    shards.mkdir()
+    for i in range(20):
+        (shards / str(i)).write_bytes(os.urandom(4 << 20))
+        os.utime(shards / str(i), (10**9, 10**9))
+    assert "the files need at least" in cluster.pod("warm").run("zcache", "warm", "/mnt/data/shards", status=1)
+    assert not cluster.downloads
 
 
 @pytest.mark.parametrize("cluster", [("--cache-size", "64MiB")], indirect=True)
