@@ -5,6 +5,7 @@ fetch_read_ahead measures time."""
 import os
 import random
 import select
+import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -159,7 +160,7 @@ def repeated_requests(mounts):
 
 
 @pytest.mark.parametrize("readers", [1, 2])
-def test_a_cluster_prefetches_a_shuffled_directory(zc, readers):
+def test_a_cluster_prefetches_a_shuffled_directory(zc, idle_clock, readers):
     """After the readers have opened a third of the files, the nodes have prefetched most of the others."""
     objects = {f"{i:03}.jpg": bytes([i]) * 20_000 for i in range(192)}
     groups = [random.Random(at).sample(sorted(objects)[at:at + 32], 32) for at in range(0, len(objects), 32)]
@@ -177,6 +178,25 @@ def test_a_cluster_prefetches_a_shuffled_directory(zc, readers):
         wait_for(lambda: store.sent >= 0.8 * len(objects) * 20_000, message="the nodes do not prefetch")
         read(order)
         assert store.sent <= (1.05 * len(objects) + repeated_requests(mounts)) * 20_000
+
+
+def test_each_download_in_place_of_a_stalled_node_is_counted(zc, idle_clock):
+    """This node owns a random half of the files that the other one holds. Limits on downloads in a cluster rely on the
+    count."""
+    objects = {f"{i}/0": bytes([i]) * 20_000 for i in range(48)}
+    with Store(objects) as store:
+        m, other = start(zc, store, 2)
+        for name, data in objects.items():
+            assert other.read(name) == data
+            os.stat(m.join(name))
+        os.kill(other.pid, signal.SIGSTOP)
+        try:
+            for name, data in objects.items():
+                assert m.read(name) == data
+        finally:
+            os.kill(other.pid, signal.SIGCONT)
+        direct = sum(node.status()["cluster"]["peer"]["direct"] for node in (m, other))
+        assert len(objects) < store.sent / 20_000 <= len(objects) + direct
 
 
 def test_a_pause_between_epochs_does_not_make_a_node_prefetch_everything(zc):
