@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/path.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -53,4 +55,21 @@ int zc_path_fd(const char *path)
 {
     int fd, n = 0;
     return sscanf(path, "/dev/fd/%9d%n", &fd, &n) == 1 && !path[n] && fd >= 0 ? fd : -1;
+}
+
+bool zc_path_has_entries(const char *path)
+{
+    zc_autoclose int place = open(path, O_PATH | O_CLOEXEC);
+    int fd = place < 0 ? -1 : openat(place, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+    if (!dir) {
+        if (fd >= 0)
+            close(fd);
+        return false;
+    }
+    bool found = false;
+    for (const struct dirent *e; !found && (e = readdir(dir));)
+        found = strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0;
+    closedir(dir);
+    return found;
 }

@@ -28,6 +28,9 @@ void zc_path_make_parents(const char *path, unsigned mode);
  * nearest existing ancestor. Returns 0, or -errno if existence cannot be determined. */
 int zc_path_nearest(char *path);
 
+/* Returns true if `path` is a readable directory that is not empty. Triggers no automount there. */
+bool zc_path_has_entries(const char *path);
+
 /* Makes a path absolute without resolving symbolic links or checking that it exists. This is for
  * files that the daemon rereads after changing its working directory, and whose link targets may be
  * replaced. Returns 0 and a path that the caller frees, or -errno with an error message. */

@@ -2,6 +2,7 @@
 /* This machine: what mounting needs of it, and what makes a mount fast. */
 #include "cli/cli.h"
 
+#include "base/fusermount.h"
 #include "base/host.h"
 #include "base/path.h"
 #include "base/proc.h"
@@ -21,9 +22,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pwd.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -73,26 +74,12 @@ static void local_fuse(struct zc_doctor *d)
                     "cannot be opened: %s", strerror(errno));
 }
 
-static bool local_in_path(const char *name, char *found, size_t n)
-{
-    const char *path = getenv("PATH");
-    for (path = path ? path : "/usr/bin:/bin"; *path;) {
-        size_t len = strcspn(path, ":");
-        snprintf(found, n, "%.*s/%s", (int)ZC_MIN(len, (size_t)1000), path, name);
-        if (access(found, X_OK) == 0)
-            return true;
-        path += len;
-        path += *path == ':';
-    }
-    return false;
-}
-
 static void local_helper(struct zc_doctor *d)
 {
-    char found[1200];
+    char found[PATH_MAX];
     struct stat st;
     bool root = geteuid() == 0;
-    if (!local_in_path("fusermount3", found, sizeof(found)))
+    if (!zc_fusermount_find(found))
         zc_doc_step(d, "fusermount3", root ? ZC_DOC_NOTE : ZC_DOC_FAILED, -1,
                     "install the package fuse3, or " LOCAL_UNSHARE, "is not in PATH%s",
                     root ? "; root does not need it" : "");
@@ -108,29 +95,33 @@ static void local_helper(struct zc_doctor *d)
         zc_doc_step(d, "fusermount3", ZC_DOC_OK, -1, NULL, "%.300s", found);
 }
 
-static const char *local_trial_remedy(bool allow_other)
+static const char *local_trial_remedy(bool allow_other, const char *point)
 {
     if (geteuid() == 0)
         return "let the sandbox allow mount(2); with Docker: --security-opt apparmor=unconfined";
     if (allow_other && !zc_may_allow_other())
         return "add the line user_allow_other to /etc/fuse.conf, or omit --allow-other";
-    if (prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1)
-        return "no_new_privs is set, so fusermount3 has no privileges: " LOCAL_UNSHARE;
-    return "fusermount3 must run as root with CAP_SYS_ADMIN; otherwise " LOCAL_UNSHARE;
+    return zc_fusermount_remedy(point);
 }
 
-static void local_trial(struct zc_doctor *d)
+static void local_trial(struct zc_doctor *d, const char *point)
 {
     struct zc_error err = {0};
-    int r = zc_trial_mount(d->o->allow_other, &err);
+    struct zc_trial trial = {.point = point, .allow_other = d->o->allow_other};
+    d->must_clean_up = true; /* a signal must not leave a dead mount at the user's mount point */
+    int r = zc_trial_mount(&trial, &err);
+    d->must_clean_up = false;
+    if (d->interrupted)
+        kill(getpid(), d->interrupted);
     if (r < 0)
-        zc_doc_step(d, "trial mount", ZC_DOC_FAILED, -1, local_trial_remedy(d->o->allow_other),
-                    "%s", err.text);
+        zc_doc_step(d, "trial mount", ZC_DOC_FAILED, -1,
+                    local_trial_remedy(d->o->allow_other, trial.place), "%s", err.text);
     else if (r > 0)
         zc_doc_step(d, "trial mount", ZC_DOC_NOTE, -1, NULL,
                     "not tried: neither /tmp, /dev/shm nor TMPDIR is writable");
     else
-        zc_doc_step(d, "trial mount", ZC_DOC_OK, -1, NULL, "this process may mount");
+        zc_doc_step(d, "trial mount", ZC_DOC_OK, -1, NULL, "this process may mount in %.300s",
+                    trial.place);
 }
 
 static bool local_cache_refuses_o_direct(const struct zc_doctor *d)
@@ -345,12 +336,6 @@ static void local_updatedb(struct zc_doctor *d, const char *point)
 
 /* ------------------------------------------------------------------ the mount point */
 
-/* The rule by which fusermount3 accepts a mount point. */
-static bool local_user_may_cover(const char *path, const struct stat *st)
-{
-    return access(path, W_OK | X_OK) == 0 && (!(st->st_mode & S_ISVTX) || st->st_uid == getuid());
-}
-
 static void local_point(struct zc_doctor *d, const char *path)
 {
     zc_automnts struct zc_mnts mnts = {0};
@@ -371,11 +356,14 @@ static void local_point(struct zc_doctor *d, const char *path)
         zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1,
                     "create the directory, or name another one", "%.300s: %s", path,
                     strerror(errno));
-    else if (geteuid() != 0 && S_ISDIR(st.st_mode) && !local_user_may_cover(path, &st))
+    else if (geteuid() != 0 && S_ISDIR(st.st_mode) && !zc_fusermount_accepts(path))
         zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1, "name a directory that you own",
                     "%.300s: fusermount3 requires write permission, and no sticky bit unless you "
                     "are the owner",
                     path);
+    else if (zc_path_has_entries(path))
+        zc_doc_step(d, "mount point", ZC_DOC_NOTE, -1, NULL,
+                    "%.300s is not empty, and a mount hides its files", path);
     else
         zc_doc_step(d, "mount point", S_ISDIR(st.st_mode) ? ZC_DOC_OK : ZC_DOC_FAILED, -1,
                     "name a directory",
@@ -537,7 +525,7 @@ void zc_doc_local(struct zc_doctor *d, const char *point)
         local_fuse(d);
         local_helper(d);
         if (d->failed == failed)
-            local_trial(d);
+            local_trial(d, point);
     }
     local_fast(d, kernel);
     local_view(d);

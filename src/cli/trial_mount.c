@@ -3,11 +3,16 @@
  * A trial mount. Capabilities, no_new_privs, seccomp, AppArmor, SELinux and /etc/fuse.conf all
  * decide whether a process may mount, so only an attempt gives a reliable answer. The attempt takes
  * the same steps as libfuse: mount(2) first, and fusermount3 if that is not permitted.
+ * AppArmor and NFS refuse only some directories, so the attempt uses the intended mount point.
  */
 #include "cli/trial_mount.h"
 
-#include "base/text.h"
+#include "base/fusermount.h"
+#include "base/path.h"
 #include "base/proc.h"
+#include "control/client/mntinfo.h"
+#include "control/client/place.h"
+#include "control/client/target.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,6 +22,7 @@
 #include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 
 #define TRIAL_NAME "zcache-doctor"
@@ -79,31 +85,58 @@ static int trial_with_syscall(const char *dir)
     return r;
 }
 
-/* Returns the path of a new directory, which the caller frees, or NULL. TMPDIR comes last, because
- * it may be on a network file system, where fusermount3 has no access as root. */
-static char *trial_directory(void)
+static int trial_at(char *dir, bool allow_other, struct zc_error *err)
 {
-    const char *parents[] = {"/tmp", "/dev/shm", getenv("TMPDIR")};
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(parents) && parents[i]; i++) {
-        char *dir = zc_text_format("%s/" TRIAL_NAME "-XXXXXX", parents[i]);
-        if (dir && mkdtemp(dir))
-            return dir;
-        free(dir);
-    }
-    return NULL;
-}
-
-int zc_trial_mount(bool allow_other, struct zc_error *err)
-{
-    zc_autofree char *dir = trial_directory();
-    if (!dir)
-        return 1;
     int r = trial_with_syscall(dir);
     if (r == -EPERM && geteuid() != 0)
         r = trial_with_helper(dir, allow_other, err);
     else if (r < 0)
         zc_error_set(err, r, "mount(2) fails: %s", strerror(-r));
+    return r;
+}
+
+/* Tries a new directory with the given mode in `parent`. Returns 1 if it cannot be created. */
+static int trial_below(struct zc_trial *t, const char *parent, mode_t mode, struct zc_error *err)
+{
+    char dir[PATH_MAX];
+    if (snprintf(dir, sizeof(dir), "%s/" TRIAL_NAME "-XXXXXX", parent) >= PATH_MAX || !mkdtemp(dir))
+        return 1;
+    snprintf(t->place, sizeof(t->place), "%s", parent);
+    chmod(dir, mode);
+    int r = trial_at(dir, t->allow_other, err);
     rmdir(dir);
+    return r;
+}
+
+/* Tries the intended mount point. Returns 1 if it is unusable, which doctor reports separately. */
+static int trial_at_point(struct zc_trial *t, struct zc_error *err)
+{
+    zc_automnts struct zc_mnts mnts = {0};
+    zc_autofree char *point = NULL;
+    struct stat st;
+    if (!t->point || zc_target_point(t->point, &point, NULL) < 0)
+        return 1;
+    /* Without the lock, the trial could unmount a mount that another command has just made. */
+    int r = zc_place_lock(point, NULL);
+    zc_autoclose int lock = r > 0 ? r : -1;
+    if (lock < 0 || zc_mnts_read(&mnts, NULL) < 0 || zc_mnt_is_ours(zc_mnts_at(&mnts, point)) ||
+        stat(point, &st) < 0 || !S_ISDIR(st.st_mode) ||
+        (geteuid() != 0 && !zc_fusermount_accepts(point)))
+        return 1;
+    /* A running job may use the files there, so they must not be hidden even briefly. */
+    if (zc_path_has_entries(point))
+        return trial_below(t, point, S_IRWXU | (st.st_mode & 0055), err);
+    snprintf(t->place, sizeof(t->place), "%s", point);
+    return trial_at(point, t->allow_other, err);
+}
+
+int zc_trial_mount(struct zc_trial *t, struct zc_error *err)
+{
+    /* TMPDIR comes last, because it may be on a network file system. */
+    const char *parents[] = {"/tmp", "/dev/shm", getenv("TMPDIR")};
+    int r = trial_at_point(t, err);
+    for (size_t i = 0; r == 1 && i < ZC_ARRAY_SIZE(parents) && parents[i]; i++)
+        r = trial_below(t, parents[i], S_IRWXU, err);
     return r;
 }
 

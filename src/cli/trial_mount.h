@@ -6,10 +6,18 @@
 #include "base/base.h"
 #include "base/error.h"
 
-/* Mounts an empty FUSE file system on a new temporary directory, and removes both again. Returns 0
- * if that worked, 1 if there is no place for the directory, or a negative errno with the message of
- * the kernel or of fusermount3. */
-int zc_trial_mount(bool allow_other, struct zc_error *err);
+#include <limits.h>
+
+struct zc_trial {
+    const char *point; /* the intended mount point, or NULL */
+    bool allow_other;
+    char place[PATH_MAX]; /* result: the directory at or in which the mount was tried */
+};
+
+/* Mounts an empty FUSE file system, and unmounts it again. It tries the mount point, or a temporary
+ * directory if that is missing, taken or another user's. Returns 0 if that worked, 1 if there is no
+ * place to try, or a negative errno with the message of the kernel or of fusermount3. */
+int zc_trial_mount(struct zc_trial *t, struct zc_error *err);
 /* Returns true if this process is root, or /etc/fuse.conf lets users mount with allow_other. */
 bool zc_may_allow_other(void);
 

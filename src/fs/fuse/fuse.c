@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FUSE session lifecycle: mounting, serving, unmounting and statistics. */
+#include "base/fusermount.h"
 #include "base/host.h"
 #include "base/log.h"
+#include "base/proc.h"
 #include "base/thread.h"
 #include "fs/fuse/flock.h"
 #include "fs/fuse/overlay.h"
@@ -13,11 +15,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
-#include <pwd.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/prctl.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -59,11 +60,10 @@ static int fuse_args(struct zc_fuse *f, struct fuse_args *args)
     return 0;
 }
 
-/* Returns the likely cause of a failed mount. fusermount3 prints the real cause to standard error,
- * which a daemon does not have. */
+/* Returns the likely cause of a mount that has failed without a message from fusermount3. */
 static const char *fuse_mount_hint(const struct zc_fuse *f, int e)
 {
-    const char *point = f->mountpoint;
+    char helper[PATH_MAX];
     if (f->cfg.context && e == EINVAL)
         return "the kernel rejects the SELinux options: is SELinux enabled, and does it know the "
                "label?";
@@ -75,26 +75,49 @@ static const char *fuse_mount_hint(const struct zc_fuse *f, int e)
                "at /dev/fd/N; 'zcache serve' needs neither";
     if (eaccess("/dev/fuse", R_OK | W_OK) < 0)
         return "this user may not open /dev/fuse";
-    if (eaccess(point, W_OK) < 0)
-        return "users other than root can mount only where they may write";
-    if (!getpwuid(geteuid()))
-        return "fusermount3 mounts only for users that /etc/passwd has, and 'docker run --user' "
-               "adds no line there";
-    if (prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1)
-        return "no_new_privs is set, so fusermount3 has no privileges: run zcache and its readers "
-               "under 'unshare -Urm'";
-    return "is fusermount3 installed, as set-user-id root?";
+    if (!zc_fusermount_find(helper))
+        return "fusermount3 is not in PATH: install the package fuse3, or run zcache and its "
+               "readers under 'unshare -Urm'";
+    return zc_fusermount_remedy(f->mountpoint);
+}
+
+/* Mounts, and returns true on success. Otherwise errno is libfuse's, and `message` has the last
+ * line of fusermount3, if any. That program reports to standard error, which a daemon does not
+ * have, so the descriptor is redirected meanwhile. Log lines of that time are passed on. */
+static bool fuse_mount_capturing(struct zc_fuse *f, const char *point, struct zc_error *message)
+{
+    zc_autoclose int saved = geteuid() == 0 ? -1 : fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
+    zc_autoclose int capture = saved < 0 ? -1 : memfd_create("fusermount3", MFD_CLOEXEC);
+    if (capture < 0 || dup2(capture, STDERR_FILENO) < 0)
+        return fuse_session_mount(f->se, point) == 0;
+    bool mounted = fuse_session_mount(f->se, point) == 0;
+    int e = errno;
+    dup2(saved, STDERR_FILENO);
+    zc_autofree char *text = zc_proc_text("/proc/self/fd/%d", capture);
+    for (char *rest = text, *line; (line = strsep(&rest, "\n"));) {
+        const char *own = strstr(line, "fusermount3: ");
+        if (own && !mounted)
+            zc_error_set(message, -EPERM, "%s", own);
+        else if (*line)
+            dprintf(STDERR_FILENO, "%s\n", line);
+    }
+    errno = e;
+    return mounted;
 }
 
 static int fuse_mount(struct zc_fuse *f, struct zc_error *err)
 {
     char device[24];
+    struct zc_error refusal = {0};
     int r = fuse_flock_start(f, err);
     if (r < 0)
         return r;
     fuse_open_table_new(f);
     snprintf(device, sizeof(device), "/dev/fd/%d", f->cfg.device);
-    if (fuse_session_mount(f->se, f->cfg.device < 0 ? f->mountpoint : device) != 0) {
+    if (!fuse_mount_capturing(f, f->cfg.device < 0 ? f->mountpoint : device, &refusal)) {
+        if (refusal.code)
+            return zc_error_set(err, -EPERM, "cannot mount at %s: %s (%s)", f->mountpoint,
+                                refusal.text, zc_fusermount_remedy(f->mountpoint));
         /* After mount(2) fails, libfuse tries fusermount3, which overwrites errno. */
         int e = geteuid() == 0 && !zc_may_mount() ? EPERM : errno;
         return zc_error_set(err, -EPERM, "cannot mount at %s: %s (%s)", f->mountpoint,

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Machines that withhold something: recent system calls, address space, or the privilege to mount."""
 
+import ctypes
 import json
 import os
 import pathlib
@@ -8,6 +9,7 @@ import shutil
 import signal
 import stat
 import subprocess
+import tempfile
 
 import pytest
 from servers import s3
@@ -18,6 +20,7 @@ from support.users import AS_USER, USER, open_place  # noqa: F401
 from support.zcache import alive, mounts_below
 
 FILES = {"small": make_bytes(1000, 1), "large": make_bytes(5 * MIB, 2)}
+IN_CREATE = 0x100
 
 
 @pytest.fixture
@@ -166,7 +169,10 @@ def test_doctor_fails_where_mount_fails(place, obstacle):
         os.chown(place.point, 0, 0)
         os.chmod(place.point, mode)
     words = [*options, "--cache-dir", place.cache, f"file://{place.source}", place.point]
-    place.fails("mount", *words, prefix=prefix)
+    said = place.fails("mount", *words, prefix=prefix).stderr
+    assert "installed" not in said
+    if obstacle in ("no-new-privs", "no-capability", "nosuid"):
+        assert "fusermount3: " in said and remedy in said
     status, steps = doctor_steps(place, *words, prefix=prefix)
     assert status == 1
     [failure] = [step for step in steps.values() if step["result"] == "failed"]
@@ -179,8 +185,67 @@ def test_the_trial_mount_leaves_nothing(place, prefix):
     status, steps = doctor_steps(place, "--cache-dir", place.cache, f"file://{place.source}", place.point,
                                  prefix=prefix)
     assert (status, steps["trial mount"]["result"]) == (0, "ok"), steps
-    assert not [point for point in mounts_below("/tmp") if "zcache-doctor" in point]
+    assert place.point in steps["trial mount"]["text"]
+    assert not mounts_below(place.work) and not os.listdir(place.point)
     assert (steps["passthrough"]["result"] == "ok") == (prefix == [])
+
+
+@pytest.mark.parametrize("files", [[], ["checkpoint"]], ids=["empty", "not-empty"])
+@pytest.mark.needs("mtab")
+def test_a_home_that_keeps_root_out_is_named_as_the_cause(place, files):
+    """A user's FUSE mount without allow_other refuses root, as NFS does with root_squash. The remedy must work."""
+    os.makedirs(place.source + "/job")
+    for name in files:
+        pathlib.Path(place.source, "job", name).touch()
+    subprocess.run(["chown", "-R", f"{USER}:{USER}", place.source], check=True)
+    user = {"prefix": AS_USER, "env": {"HOME": place.work}}
+    home = place.mount(f"file://{place.source}", "--writable", point=place.point, cache=place.cache, **user)
+    words = ["--cache-dir", place.work + "/second", f"file://{place.source}/sub"]
+    cause, remedy = ["fusermount3: ", "Permission denied"], "mount on a local disk"
+
+    for command in ["mount"], ["mount", "--foreground"]:
+        place.fails(*command, *words, home.join("job"), words=[*cause, remedy], **user)
+    status, steps = doctor_steps(place, *words, home.join("job"), **user)
+    assert status == 1 and remedy in steps["trial mount"]["fix"]
+    assert all(word in steps["trial mount"]["text"] for word in cause)
+    assert os.listdir(place.source + "/job") == files
+
+    with tempfile.TemporaryDirectory(dir="/tmp") as local:
+        os.chown(local, USER, USER)
+        place.ok("run", *words, local, "--", "test", "-f", local + "/one", **user)
+    place.ok("umount", home, **user)
+    home.ended()
+
+
+def test_a_policy_that_confines_fusermount_is_named_as_the_cause(place):
+    """The program is wrapped to answer as it does under Ubuntu's AppArmor profile, which allows /tmp."""
+    tools = pathlib.Path(place.work, "tools")
+    tools.mkdir()
+    shutil.copy("/usr/bin/fusermount3", tools)
+    wrapper = tools / "wrapper"
+    wrapper.write_text(f"""#!/bin/sh
+case $* in *" /tmp/"*) exec {tools}/fusermount3 "$@" ;; esac
+echo "fusermount3: mount failed: Permission denied" >&2; exit 1""")
+    wrapper.chmod(0o4755)
+    user = {"prefix": [*after_mounting(f"mount --bind {wrapper} /usr/bin/fusermount3"), *AS_USER]}
+    words = ["--cache-dir", place.cache, f"file://{place.source}"]
+    place.fails("mount", *words, place.point, words=["fusermount3: mount failed: Permission denied", "AppArmor"], **user)
+    status, steps = doctor_steps(place, *words, place.point, **user)
+    assert status == 1 and "AppArmor" in steps["trial mount"]["fix"]
+    assert doctor_steps(place, *words, **user)[0] == 0
+
+
+def test_the_trial_mount_hides_no_files(place):
+    """The trial uses a new subdirectory, whose creation inotify reports."""
+    pathlib.Path(place.point, "checkpoint").touch()
+    libc = ctypes.CDLL(None)
+    with open(libc.inotify_init1(os.O_NONBLOCK), "rb", buffering=0) as events:
+        assert libc.inotify_add_watch(events.fileno(), place.point.encode(), IN_CREATE) > 0
+        status, steps = doctor_steps(place, "--cache-dir", place.cache, f"file://{place.source}", place.point,
+                                     prefix=AS_USER)
+        assert b"zcache-doctor" in (events.read(4096) or b"")
+    assert (status, steps["trial mount"]["result"]) == (0, "ok")
+    assert "not empty" in steps["mount point"]["text"] and os.listdir(place.point) == ["checkpoint"]
 
 
 def test_no_passthrough_is_promised_in_a_user_namespace(place):
