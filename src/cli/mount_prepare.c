@@ -249,6 +249,11 @@ static int mount_point(struct mount_job *j, const char *point, struct zc_error *
         r = mount_allow_other(err);
     if (r >= 0 && j->plan.args.context && geteuid() != 0)
         r = zc_error_set(err, -EPERM, "-o context: only root may label a mount");
+    if (r >= 0 && zc_path_has_entries(j->point))
+        fprintf(stderr,
+                "zcache: note: '%s' is not empty, and the mount hides its files; if a job needs "
+                "them, unmount, move them elsewhere, and copy them into the mount\n",
+                j->point);
     return r;
 }
 
