@@ -237,19 +237,41 @@ static int cluster_gossip(struct zc_daemon *d, const struct zc_cluster_addresses
     return r;
 }
 
+/* Reports one cause of the wait for --wait-nodes, unless `told` already has it. */
+static void cluster_tell_wait(struct zc_daemon *d, struct zc_buf *told, const char *cause)
+{
+    char line[ZC_CLUSTER_LINE + 40];
+    if (told->failed || (told->len && strstr(told->p, cause)))
+        return;
+    zc_buf_addf(told, "%s\n", cause);
+    snprintf(line, sizeof(line), "waiting for --wait-nodes: %.300s", cause);
+    zc_warn("%s", line);
+    if (d->cfg->waiting && !d->cfg->logs_to_supervisor)
+        d->cfg->waiting(d->cfg->waiting_user, line);
+}
+
 /* For --wait-nodes. A signal ends it, as it ends the rest of the start. */
 static int cluster_wait(struct zc_daemon *d, struct zc_error *err)
 {
-    unsigned wanted = (unsigned)d->cfg->plan->o.wait_nodes, n;
+    unsigned wanted = (unsigned)d->cfg->plan->o.wait_nodes, n, troubles = 0;
     int64_t until = zc_now_ns() + CLUSTER_WAIT_NS;
-    while ((n = zc_cluster_count(d->cluster)) < wanted && !d->stop && zc_now_ns() < until)
+    char lines[CLUSTER_TROUBLES][ZC_CLUSTER_LINE], count[64];
+    zc_autobuf struct zc_buf told = {0};
+    while ((n = zc_cluster_count(d->cluster)) < wanted && !d->stop && zc_now_ns() < until) {
+        troubles = zc_cluster_trouble(d->cluster, lines, CLUSTER_TROUBLES);
+        if (!told.len) {
+            snprintf(count, sizeof(count), "the cluster has %u of %u nodes", n, wanted);
+            cluster_tell_wait(d, &told, count);
+        }
+        for (unsigned i = 0; i < troubles; i++)
+            cluster_tell_wait(d, &told, lines[i]);
         nanosleep(&(struct timespec){.tv_nsec = CLUSTER_LOOK_NS}, NULL);
+    }
     if (n >= wanted || d->stop)
         return 0;
     return zc_error_set(err, -ETIMEDOUT,
-                        "only %u of the %u nodes of --wait-nodes have joined after 5 minutes: "
-                        "start the others, or check their logs",
-                        n, wanted);
+                        "only %u of the %u nodes of --wait-nodes have joined after 5 minutes: %s",
+                        n, wanted, troubles ? lines[0] : "start the others, or check their logs");
 }
 
 /* Listens for peers, then gossips. */

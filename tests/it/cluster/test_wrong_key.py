@@ -4,6 +4,7 @@
 import base64
 import json
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -48,3 +49,36 @@ def test_a_rejected_key_is_reported(zc, work, theirs, ours, result):
         key_option(work, 2, theirs)
         wait_for(lambda: m.status()["cluster"]["nodes"] == 2)
         assert REJECTED not in zc.ok("status", m).stdout
+
+
+@pytest.mark.parametrize(("theirs", "ours", "options", "cause"), [
+    ("a", "b", [], REJECTED), ("a", "b", ["--foreground"], REJECTED), (None, "a", [], "no node of --join answers"),
+    ("a", "a", ["--wait-nodes", "3"], "the cluster has 2 of 3 nodes"),
+], ids=["another key", "foreground", "first node", "too few nodes"])
+def test_the_wait_for_nodes_names_its_cause_once_and_goes_on(zc, work, theirs, ours, options, cause):
+    nodes = Nodes(zc)
+    os.mkdir(f"{work}/data")
+    source, said = f"file://{work}/data", Path(work, "said")
+    if theirs:
+        nodes.start(1, source, *key_option(work, 1, theirs))
+    point, cache = zc.place()
+    with said.open("w") as output:
+        command = subprocess.Popen([zc.binary, "mount", "--bind", nodes.address(2), "--join", nodes.address(1),
+                                    "--cache-dir", cache, *key_option(work, 2, ours),
+                                    *([] if "--wait-nodes" in options else ["--wait-nodes", "2"]), *options, source,
+                                    point], env=zc.env, stderr=output)
+    try:
+        wait_for(lambda: f"waiting for --wait-nodes: {cause}" in said.read_text())
+        assert command.poll() is None and not os.path.ismount(point)
+        if not theirs:
+            nodes.start(1, source, *key_option(work, 1, ours), "--join", nodes.address(2))
+        elif theirs != ours:
+            key_option(work, 2, theirs)
+        else:
+            nodes.start(3, source, *key_option(work, 3, ours))
+        wait_for(lambda: os.path.ismount(point))
+        zc.ok("umount", point)
+        assert command.wait() == 0 and said.read_text().count(cause) == 1
+    finally:
+        command.terminate()
+        command.wait()
