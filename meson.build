@@ -154,6 +154,9 @@ if get_option('wheel')
   install_subdir('python/src/zcache', exclude_directories: ['__pycache__'],
     install_dir: import('python').find_installation().get_install_dir(pure: true))
 else
+  # Every interpreter, also that of a virtual environment, finds a package that lies beside its script.
+  install_subdir('python/src/zcache', exclude_directories: ['__pycache__'], install_mode: 'rw-r--r--',
+    install_dir: share_dir / 'doc' / 'zcache' / 'examples')
   # mount(8) and umount(8) look for the helpers of a type in /sbin; the program knows itself by these names.
   foreach helper : ['mount.zcache', 'umount.zcache', 'umount.fuse.zcache']
     install_symlink(helper, install_dir: get_option('sbindir'),

@@ -70,6 +70,8 @@ elif [ "$1" = 0 ]; then
     # The command lists the mounts that are in use, and the processes that use them.
     %{_bindir}/zcache umount --all --timeout 60s || echo "zcache: these mounts stay active until you unmount them with umount(8)" >&2
 fi
+# Python writes this directory when root runs an example.
+rm -rf %{_datadir}/doc/zcache/examples/zcache/__pycache__
 
 %postun
 if [ "$1" = 0 ]; then
