@@ -155,6 +155,8 @@ static int daemon_vfs(struct zc_daemon *d, struct zc_error *err)
     struct zc_vfs_config vfs = {.uid = o->uid,
                                 .gid = o->gid,
                                 .dir_mode = o->dir_mode,
+                                /* The helper of /dev/fd/N may have mounted for writing. */
+                                .read_only = !d->stage && d->cfg->device < 0,
                                 .keep_listings = o->keep_cache,
                                 .memory = o->metadata_memory,
                                 .prefetch = o->prefetch == ZC_AUTO,

@@ -179,10 +179,12 @@ static const struct zc_opt mount_rows[] = {
      "Group of all files. Default: the group in the store, or the mounting user's.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},
     {"file-mode", 0, ZC_OPT_MODE, AT(file_mode), "MODE",
-     "Permission bits of all files, octal. Default: the store's, or 0444.", .flags = ZC_OPT_SOURCE,
-     .group = GROUP_ACCESS},
+     "Permission bits of all files, octal. Default: the store's, or 0644; 0444 for a read-only "
+     "source of a writable mount.",
+     .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},
     {"dir-mode", 0, ZC_OPT_MODE, AT(dir_mode), "MODE",
-     "Permission bits of all directories, octal. Default: the store's, or 0555.",
+     "Permission bits of all directories, octal. Default: the store's, or 0755; 0555 for a "
+     "read-only source of a writable mount.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},
     {"metadata-ttl", 0, ZC_OPT_TTL, AT(metadata_ttl), "TIME",
      "How long listings and attributes are valid: seconds, a time such as 5m, 'indefinite' for "

@@ -43,7 +43,8 @@ struct zc_vfs_config {
     /* Owner of the synthetic directories above the sources. ZC_ID_UNSET: the daemon's user and
      * group. */
     uint32_t uid, gid;
-    uint32_t dir_mode;  /* permission bits of those directories; ZC_ID_UNSET: 0555 */
+    uint32_t dir_mode;  /* permission bits of those directories; ZC_ID_UNSET: 0555 or 0755 */
+    bool read_only;     /* the kernel or the gateway refuses every write, whatever the modes say */
     bool keep_listings; /* persist listings in the cache index for the next mount */
     /* Size of the directory cache in bytes above which unused directories are dropped. 0: 32
      * MiB. */
@@ -132,7 +133,7 @@ struct zc_vfs_source_config {
     int64_t negative_ttl_ns; /* TTL of "no such file", at most ttl_ns; -1: same as ttl_ns */
     uint32_t uid, gid;       /* ZC_ID_UNSET: the owner in the store, or else the daemon's */
     /* Permission bits of files and directories. ZC_ID_UNSET: the mode in the store, or else 0444
-     * and 0555 (0644 and 0755 if `writable`). */
+     * and 0555 (0644 and 0755 if `writable`, or with zc_vfs_config.read_only). */
     uint32_t file_mode, dir_mode;
     bool writable, write_back, defer_renames;
     bool clustered;           /* other nodes must see a change when its call returns */

@@ -290,7 +290,7 @@ def test_mounts_outside_a_cluster_merge_their_records(zc, bucket):
     first, second = (mount(zc, bucket, "--writable", "--metadata-ttl", "indefinite") for _ in range(2))
     polling = mount(zc, bucket, "--metadata-ttl", "1s", "--file-mode", "0440")
     refreshed = mount(zc, bucket, "--metadata-ttl", "indefinite")
-    assert mode(polling, "a") == 0o440 and mode(refreshed, "a") == 0o444
+    assert mode(polling, "a") == 0o440 and mode(refreshed, "a") == 0o644
     held, saved = threading.Event(), threading.Event()
 
     def hold(request):
@@ -309,7 +309,7 @@ def test_mounts_outside_a_cluster_merge_their_records(zc, bucket):
     wait_for(lambda: mode(polling, "a") == mode(polling, "b") == 0o550)
     zc.ok("refresh", refreshed)
     for m in refreshed, mount(zc, bucket, "--frozen"):
-        assert m.read("a") == b"a" and {name: mode(m, name) for name in os.listdir(m)} == {"a": 0o555, "b": 0o555}
+        assert m.read("a") == b"a" and {name: mode(m, name) for name in os.listdir(m)} == {"a": 0o755, "b": 0o755}
     with pytest.raises(PermissionError):
         os.mkdir(first.join(".zcache"))
 
@@ -318,7 +318,7 @@ def test_a_removed_source_saves_its_records(zc, bucket):
     m = zc.mount(f"/code={bucket.url}", PERSIST, "--writable", server=bucket)
     install(m, "code/tool")
     zc.ok("source", "remove", m, "/code")
-    assert mode(mount(zc, bucket), "tool") == 0o555
+    assert mode(mount(zc, bucket), "tool") == 0o755
 
 
 @pytest.mark.parametrize("data, words", [(b"zcache-attrs v1\n" + bytes(56), "is damaged"),
@@ -331,7 +331,7 @@ def test_unusable_records_give_a_warning_and_only_damaged_ones_are_replaced(zc, 
     assert m.umount().returncode == (words != "is damaged")
     m.ended()
     assert len(said(zc, RECORDS, words)) == 1 and stored(bucket, "tool") == b"tool\n"
-    assert (stored(bucket) != data) == (mode(mount(zc, bucket), "tool") == 0o555) == (words == "is damaged")
+    assert (stored(bucket) != data) == (mode(mount(zc, bucket), "tool") == 0o755) == (words == "is damaged")
 
 
 @pytest.mark.parametrize("operation, words", [("PutObject", "cannot write"), ("GetObject", "cannot read")])
@@ -347,4 +347,4 @@ def test_denied_records_give_a_warning_and_are_saved_later_even_after_an_upgrade
     bucket.filter = lambda _: None
     unmount(m)
     m = mount(zc, bucket)
-    assert mode(m, "first") == mode(m, "second") == 0o555
+    assert mode(m, "first") == mode(m, "second") == 0o755

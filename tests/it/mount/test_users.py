@@ -58,7 +58,7 @@ def test_the_top_of_a_bucket(open_place, stores, new_bucket):
             os.unlink(os.path.join(folder, "new"))
             os.rmdir(os.path.join(folder, "sub"))
     m = open_place.mount(f"s3://{buckets[0]}", *owner, server=server)
-    assert stat.S_IMODE(os.stat(m).st_mode) == 0o555
+    assert stat.S_IMODE(os.stat(m).st_mode) == 0o755
 
 
 def test_mounts_of_others(open_place):

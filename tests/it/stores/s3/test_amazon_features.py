@@ -210,7 +210,7 @@ def test_archived_objects_are_unreadable_until_they_are_restored(zc):
         store.endpoint = store.endpoint.replace("127.0.0.1", "s3.amazonaws.com.localhost")
         m = zc.mount("s3://bucket", "--force-path-style", server=store)
         modes = {name: os.stat(m.join(name)).st_mode & 0o777 for name in os.listdir(m.path)}
-        assert modes == {"cold": 0, "restored": 0o444, "warm": 0o444}
+        assert modes == {"cold": 0, "restored": 0o644, "warm": 0o644}
         said = zc.run("warm", m.path)
         assert said.returncode == 1 and "archived" in said.stdout + said.stderr, said.stdout + said.stderr
         assert [store.count(key=name) for name in modes] == [0, 1, 1]

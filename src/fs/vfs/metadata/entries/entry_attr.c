@@ -158,7 +158,11 @@ struct vfs_owner vfs_owner_shown(const struct zc_vfs *v, const struct zc_vfs_sou
     /* Kubernetes volumes with fsGroup have a file mode, and must be able to hold programs too. */
     if (s && s->cfg.persists_attrs && !is_dir && vfs_mode_executes(stored.mode))
         mode = vfs_mode_executable(mode);
-    uint32_t usual = (is_dir ? 0555 : 0444) | (s && s->cfg.writable ? 0200 : 0);
+    /* Copies inherit these modes, so the owner's write bit is shown wherever access(2) stays
+     * truthful. In a writable mount, the kernel answers that call from the mode alone. Ultralytics
+     * and pip would then write their caches to a read-only source, and fail. */
+    bool shows_writable = v->cfg.read_only || (s && s->cfg.writable);
+    uint32_t usual = (is_dir ? 0555 : 0444) | (shows_writable ? 0200 : 0);
     uint32_t uid = s ? s->cfg.uid : v->cfg.uid;
     if (s && s->keys_only && s->cfg.writable && stored.uid != ZC_ID_UNSET) /* see creator.c */
         uid = stored.uid;
