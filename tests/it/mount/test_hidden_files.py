@@ -9,7 +9,7 @@ import pytest
 NOTE = "is not empty, and the mount hides its files"
 
 
-@pytest.mark.parametrize("script", ["", "mkdir out; echo weights > out/checkpoint", "touch .hidden", "ln -s missing link"],
+@pytest.mark.parametrize("script", ["", "mkdir out; echo 1 > out/checkpoint", "touch .hidden", "ln -s missing link"],
                          ids=["empty", "checkpoint", "dot-file", "dangling-link"])
 @pytest.mark.needs("fuse")
 def test_one_note_says_that_a_mount_hides_local_files(zc, script):

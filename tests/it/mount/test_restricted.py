@@ -229,7 +229,8 @@ echo "fusermount3: mount failed: Permission denied" >&2; exit 1""")
     wrapper.chmod(0o4755)
     user = {"prefix": [*after_mounting(f"mount --bind {wrapper} /usr/bin/fusermount3"), *AS_USER]}
     words = ["--cache-dir", place.cache, f"file://{place.source}"]
-    place.fails("mount", *words, place.point, words=["fusermount3: mount failed: Permission denied", "AppArmor"], **user)
+    message = ["fusermount3: mount failed: Permission denied", "AppArmor"]
+    place.fails("mount", *words, place.point, words=message, **user)
     status, steps = doctor_steps(place, *words, place.point, **user)
     assert status == 1 and "AppArmor" in steps["trial mount"]["fix"]
     assert doctor_steps(place, *words, **user)[0] == 0
