@@ -23,6 +23,9 @@
  * connection, try again later. The driver adds "confined": true to its own requests, with which a
  * component "." of a path keeps a tenant's symbolic links inside the directory before it. A
  * confined warm request downloads nothing if its files do not fit the cache.
+ *
+ * The operations cached and locate, and a confined refresh, stop when their client closes the
+ * connection. For a confined request, a shutdown of the client's sending side has the same effect.
  */
 #ifndef ZCACHE_CONTROL_H
 #define ZCACHE_CONTROL_H

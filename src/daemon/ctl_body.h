@@ -5,7 +5,10 @@
 #define ZC_DAEMON_CTL_BODY_H
 
 #include "base/error.h"
+#include "base/hangup.h"
 #include "base/json.h"
+
+#include <errno.h>
 
 enum zc_ctl_op {
     ZC_CTL_STATUS,
@@ -55,6 +58,8 @@ struct zc_ctl_body {
     unsigned timeout_s;
     unsigned replicas;
     json_t *root; /* the parsed body, into which the other members point */
+    /* Set by the control socket's server, and otherwise NULL. */
+    const struct zc_hangup *client;
 };
 
 /* Limits on the length of a path and on the value of "parallel". */
@@ -67,5 +72,12 @@ int zc_ctl_body_parse(enum zc_ctl_op op, const char *p, size_t n, struct zc_ctl_
                       struct zc_error *err);
 void zc_ctl_body_free(struct zc_ctl_body *b);
 #define zc_autobody __attribute__((cleanup(zc_ctl_body_free)))
+
+/* Returns -ECANCELED with a message if the request's client has hung up, and otherwise 0. */
+static inline int zc_ctl_check_client(const struct zc_ctl_body *req, struct zc_error *err)
+{
+    return zc_has_hung_up(req->client) ? zc_error_set(err, -ECANCELED, "the client has hung up")
+                                       : 0;
+}
 
 #endif

@@ -9,6 +9,7 @@
 #include <curl/curl.h>
 #include <zcache/control.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -69,6 +70,15 @@ static size_t client_body(char *data, size_t size, size_t n, void *user)
     return size * n;
 }
 
+static int client_share_socket(void *user, curl_socket_t fd, curlsocktype purpose)
+{
+    int *connection = user;
+    if (*connection >= 0) /* the request is being repeated */
+        close(*connection);
+    *connection = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+    return *connection < 0 ? CURL_SOCKOPT_ERROR : CURL_SOCKOPT_OK;
+}
+
 static int client_start(CURLM *multi, struct zc_call *c)
 {
     struct client_priv *p = calloc(1, sizeof(*p));
@@ -93,6 +103,10 @@ static int client_start(CURLM *multi, struct zc_call *c)
     curl_easy_setopt(p->easy, CURLOPT_WRITEFUNCTION, client_body);
     curl_easy_setopt(p->easy, CURLOPT_WRITEDATA, c);
     curl_easy_setopt(p->easy, CURLOPT_PRIVATE, c);
+    if (c->connection) {
+        curl_easy_setopt(p->easy, CURLOPT_SOCKOPTFUNCTION, client_share_socket);
+        curl_easy_setopt(p->easy, CURLOPT_SOCKOPTDATA, c->connection);
+    }
     if (c->body) {
         curl_easy_setopt(p->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)strlen(c->body));
         curl_easy_setopt(p->easy, CURLOPT_POSTFIELDS, c->body);

@@ -22,6 +22,8 @@ struct zc_call {
      * becomes its result. */
     int (*bytes)(struct zc_call *, const void *p, size_t n);
     void *user;
+    /* Optional. Points to -1, and receives a duplicate of the socket, which the caller closes. */
+    int *connection;
     /* results */
     int result;    /* 0, or negative errno */
     json_t *reply; /* the response object, owned by the caller; only without `line` and `bytes` */

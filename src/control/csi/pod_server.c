@@ -3,6 +3,7 @@
  * its own server with a thread per connection, so that no pod can take the connections of another. */
 #include "control/csi/pods.h"
 
+#include "base/hangup.h"
 #include "base/release.h"
 #include "base/thread.h"
 #include "control/client/client.h"
@@ -27,6 +28,8 @@ struct pod_call {
     char *socket; /* the daemon's */
     uint64_t daemon;
     _Atomic bool abandoned;
+    struct zc_hangup client; /* the pod's connection */
+    int connection;          /* to the daemon; -1 except during pod_forward */
 };
 
 static void pod_call_free(struct pod_call *c)
@@ -93,9 +96,13 @@ static int pod_daemon_is_down(struct zc_error *err)
                         "administrator for the log of the zcache pod");
 }
 
-static bool pod_call_is_cancelled(void *user)
+/* Passes a pod's hangup on as a half-close. The call then lasts until the daemon has stopped working,
+ * so that a pod cannot exceed its limits by abandoning requests for a silent store. */
+static bool pod_call_tick(void *user)
 {
     const struct pod_call *c = user;
+    if (c->connection >= 0 && zc_has_hung_up(&c->client))
+        shutdown(c->connection, SHUT_WR);
     return c->abandoned || c->pod->closing;
 }
 
@@ -108,16 +115,22 @@ static int pod_call_run(struct pod_call *c, struct zc_call *call)
         return zc_error_set(&call->err, -ENOMEM, "out of memory");
     call->socket = c->socket;
     call->body = body;
-    zc_client_run(call, 1, pod_call_is_cancelled, c);
+    zc_client_run(call, 1, pod_call_tick, c);
     call->body = NULL;
     return call->result == 0 || call->result == -EIO ? call->result
                                                      : pod_daemon_is_down(&call->err);
 }
 
-static int pod_forward(struct pod_call *c, const char *route, json_t **out, struct zc_error *err)
+static int pod_forward(struct pod_call *c, struct zc_server_req *q, json_t **out,
+                       struct zc_error *err)
 {
-    struct zc_call call = {.path = route, .timeout_ms = c->op == POD_STATUS ? POD_STATUS_MS : 0};
+    struct zc_call call = {.path = c->op == POD_STATUS ? ZCACHE_CONTROL_SOURCES : q->route->path,
+                           .timeout_ms = c->op == POD_STATUS ? POD_STATUS_MS : 0,
+                           .connection = &c->connection};
     int r = pod_call_run(c, &call);
+    if (c->connection >= 0)
+        close(c->connection);
+    c->connection = -1;
     *out = call.reply;
     *err = call.err;
     return r;
@@ -126,8 +139,7 @@ static int pod_forward(struct pod_call *c, const char *route, json_t **out, stru
 static int pod_answer_plain(struct pod_call *c, struct zc_server_req *q, struct zc_error *err)
 {
     json_auto_t *response = NULL;
-    int r = pod_forward(c, c->op == POD_STATUS ? ZCACHE_CONTROL_SOURCES : q->route->path, &response,
-                        err);
+    int r = pod_forward(c, q, &response, err);
     if (r < 0)
         return r;
     json_t *visible = pod_response_filter(c->op, response, c->scope);
@@ -149,7 +161,7 @@ static int pod_answer_follow(struct pod_call *c, struct zc_server_req *q, struct
     else if (json_object_set_new(c->request, "job", json_integer((json_int_t)job.value)) < 0)
         r = zc_error_set(err, -ENOMEM, "out of memory");
     else
-        r = pod_forward(c, ZCACHE_CONTROL_FOLLOW, &response, err);
+        r = pod_forward(c, q, &response, err);
     pod_job_end(c->pod, job.handle, response);
     if (r < 0)
         return r;
@@ -318,7 +330,7 @@ static const struct zc_server_route pod_routes[] = {
 
 static int pod_serve(struct pod_call *c, struct zc_server_req *q, struct zc_error *err)
 {
-    c->scope = pod_caller_scope(c->pod, zc_server_socket(q), err);
+    c->scope = pod_caller_scope(c->pod, c->client.socket, err);
     if (!c->scope)
         return err->code ? err->code : zc_error_set(err, -ENOMEM, "out of memory");
     int r = c->op == POD_STATUS
@@ -346,7 +358,10 @@ static enum pod_resource pod_resource_of(enum pod_op op)
 static void pod_answer(void *user, struct zc_server_req *q)
 {
     struct csi_pod *pod = user;
-    struct pod_call c = {.pod = pod, .op = (enum pod_op)(q->route - pod_routes)};
+    struct pod_call c = {.pod = pod,
+                         .op = (enum pod_op)(q->route - pod_routes),
+                         .client.socket = zc_server_socket(q),
+                         .connection = -1};
     struct zc_error err = {0};
     enum pod_resource resource = pod_resource_of(c.op);
     int r = pod_acquire(pod, resource, &err);

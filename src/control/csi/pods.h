@@ -22,7 +22,7 @@ struct csi_pods {
 };
 
 enum pod_resource {
-    POD_USES_REQUEST, /* one that may wait for the store, even after its caller has gone */
+    POD_USES_REQUEST, /* one that may wait for the store */
     POD_USES_STATUS,
     POD_USES_POLL, /* a request of a follow job */
     POD_USES_WARM,

@@ -225,6 +225,9 @@ static void ctl_answer(void *user, struct zc_server_req *q)
     int r = strcmp(q->method, "POST") == 0
                 ? zc_ctl_body_parse(req.op, q->body.p, q->body.len, &req, &err)
                 : 0;
+    /* Other clients than the CSI driver may shut down their side and still expect the response. */
+    const struct zc_hangup client = {.socket = zc_server_socket(q), .half_close = req.confined};
+    req.client = &client;
     if (r == 0 && req.op == ZC_CTL_WARM)
         r = ctl_warm(user, q, &req, &err);
     else if (r == 0 && (req.op == ZC_CTL_SNAPSHOT || req.op == ZC_CTL_SOURCE_SNAPSHOT))

@@ -94,7 +94,8 @@ json_t *zc_daemon_locate(struct zc_daemon *d, const struct zc_ctl_body *req, str
     json_auto_t *nodes = json_array(), *indices = json_object(), *owners = json_array();
     struct locate l = {.d = d, .nodes = nodes, .indices = indices};
     for (size_t i = 0; i < req->n; i++) {
-        if (json_array_append_new(owners, locate_path(&l, req->paths[i], err)) < 0)
+        if (zc_ctl_check_client(req, err) < 0 ||
+            json_array_append_new(owners, locate_path(&l, req->paths[i], err)) < 0)
             return NULL;
     }
     return json_pack("{s:o s:O s:O}", "self", locate_self(&l), "nodes", nodes, "owners", owners);

@@ -20,6 +20,7 @@
 
 struct refresh {
     struct zc_daemon *d;
+    const struct zc_hangup *client; /* NULL if the refresh outlives its client */
     bool for_pins;
     json_t *scopes;
     struct zc_calls calls;
@@ -108,7 +109,7 @@ static void refresh_relist(struct refresh *x)
     zc_attributes_reload(d, identities);
     for (size_t i = 0; i < json_array_size(x->scopes); i++) {
         const struct zc_vfs_scope scope = scope_at(x->scopes, i);
-        if (zc_vfs_relist(d->vfs, &scope, &err) < 0)
+        if (zc_vfs_relist(d->vfs, &scope, x->client, &err) < 0)
             refresh_note(x, &err);
     }
     if (!zc_frontend_wait_for_invalidations(d, REFRESH_KERNEL_NS))
@@ -242,7 +243,8 @@ static int refresh_run(struct refresh *x, const char *const *paths, size_t n, bo
     if (r < 0)
         return r;
     x->scopes = json_array();
-    zc_vfs_expire_paths(x->d->vfs, paths, n, x->for_pins, scope_add, x->scopes, &x->failure);
+    zc_vfs_expire_paths(x->d->vfs, paths, n, x->for_pins, x->client, scope_add, x->scopes,
+                        &x->failure);
     x->expired_ns = zc_now_ns();
     if (json_array_size(x->scopes)) {
         others_call(x, false);
@@ -257,7 +259,8 @@ static int refresh_run(struct refresh *x, const char *const *paths, size_t n, bo
 
 json_t *zc_daemon_refresh(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    struct refresh x = {.d = d};
+    /* A pod must not leave work behind. Other refreshes take effect even if they are interrupted. */
+    struct refresh x = {.d = d, .client = req->confined ? req->client : NULL};
     for (size_t i = 0; i < req->n; i++) {
         const char *why = frozen_sources(d, req->paths[i], NULL);
         if (why) {

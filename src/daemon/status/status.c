@@ -289,11 +289,11 @@ json_t *zc_daemon_files_json(struct zc_daemon *d, const struct zc_ctl_body *req,
     return json_pack("{s:o}", "files", to.list);
 }
 
-static json_t *status_cached(struct zc_daemon *d, const char *path)
+static json_t *status_cached(struct zc_daemon *d, const char *path, const struct zc_hangup *client)
 {
     struct zc_vfs_usage u;
     struct zc_error err = {0};
-    if (zc_vfs_usage(d->vfs, path, &u, &err) < 0)
+    if (zc_vfs_usage(d->vfs, path, client, &u, &err) < 0)
         return json_pack("{s:o s:o}", "path", json_sprintf("/%s", path), "error",
                          zc_json_string(err.text));
     double share = u.bytes ? (double)u.cached_bytes / (double)u.bytes : 1;
@@ -308,7 +308,8 @@ json_t *zc_daemon_cached_json(struct zc_daemon *d, const struct zc_ctl_body *req
 {
     json_auto_t *rows = json_array();
     for (size_t i = 0; i < req->n; i++) {
-        if (json_array_append_new(rows, status_cached(d, req->paths[i])) < 0)
+        if (zc_ctl_check_client(req, err) < 0 ||
+            json_array_append_new(rows, status_cached(d, req->paths[i], req->client)) < 0)
             return NULL;
     }
     return json_pack("{s:O}", "paths", rows);

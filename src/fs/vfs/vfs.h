@@ -14,6 +14,7 @@
 #ifndef ZC_VFS_H
 #define ZC_VFS_H
 
+#include "base/hangup.h"
 #include "base/state.h"
 #include "base/tally.h"
 #include "data/fetch/fetch.h"
@@ -581,9 +582,9 @@ struct zc_vfs_usage {
 };
 /* Counts the files and bytes below the path, and how much of their current versions is cached.
  * Staged and empty files count as cached. Blocks, because it may list directories and read links.
- * It does not count as a use of other files. */
-int zc_vfs_usage(struct zc_vfs *v, const char *path, struct zc_vfs_usage *out,
-                 struct zc_error *err);
+ * It does not count as a use of other files. -ECANCELED: `client`, which may be NULL, has hung up. */
+int zc_vfs_usage(struct zc_vfs *v, const char *path, const struct zc_hangup *client,
+                 struct zc_vfs_usage *out, struct zc_error *err);
 /* Like zc_vfs_usage, but leaves the cached part 0. Calls fn with disjoint paths, free of links,
  * that contain exactly the counted files. A negative result of fn ends the call. */
 typedef int zc_vfs_path_fn(void *user, const char *path);
@@ -603,14 +604,17 @@ struct zc_vfs_scope {
 typedef int zc_vfs_scope_fn(void *user, const struct zc_vfs_scope *scope);
 /* Expires the trees at these paths of the mount, and the directories on the way to them. With
  * `targets`, it lists the trees to do the same for their symbolic links. Calls fn, one call at a
- * time, for each scope that it has expired, even if a path fails. Blocks for the store. */
+ * time, for each scope that it has expired, even if a path fails. Blocks for the store. Fails
+ * once `client`, which may be NULL, has hung up. */
 int zc_vfs_expire_paths(struct zc_vfs *v, const char *const *paths, size_t n, bool targets,
-                        zc_vfs_scope_fn *fn, void *user, struct zc_error *err);
+                        const struct zc_hangup *client, zc_vfs_scope_fn *fn, void *user,
+                        struct zc_error *err);
 /* Expires one scope. Does not block. */
 void zc_vfs_expire(struct zc_vfs *v, const struct zc_vfs_scope *scope);
 /* Queries the store for the expired listings and subdirectories of a scope. Blocks, and fails if
- * the store is unreachable. */
-int zc_vfs_relist(struct zc_vfs *v, const struct zc_vfs_scope *scope, struct zc_error *err);
+ * the store is unreachable, or once `client`, which may be NULL, has hung up. */
+int zc_vfs_relist(struct zc_vfs *v, const struct zc_vfs_scope *scope,
+                  const struct zc_hangup *client, struct zc_error *err);
 
 /* Writes the listings of the sources at or below `path` to a snapshot file. Blocks while it lists
  * the directories that are not cached. Returns 0, or a negative errno with a message. */

@@ -181,7 +181,8 @@ static int delete_expire_listings(struct zc_vfs *vfs, const struct zc_node *tree
 {
     zc_autofree char *path = zc_vfs_path(vfs, tree->id);
     const char *paths[] = {path};
-    int e = path ? zc_vfs_expire_paths(vfs, paths, 1, false, delete_ignore_scope, NULL, NULL) : 0;
+    int e =
+        path ? zc_vfs_expire_paths(vfs, paths, 1, false, NULL, delete_ignore_scope, NULL, NULL) : 0;
     return e == -ENOENT ? 0 : e;
 }
 

@@ -2,6 +2,7 @@
 """Tests of commands in a pod, with the real driver, daemon and store. tests/kube/guide.py uses a real cluster."""
 
 import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -12,11 +13,12 @@ import threading
 import pytest
 from servers import s3
 from servers.filterproxy import FilterProxy, Rejection
+from support.idle_clock import let_timers_run
 from support.kubelet import K8S, Node
 from support.pods import Container
 from support.releases import release_binary
 from support.users import AS_USER, open_place  # noqa: F401
-from support.zcache import wait_for
+from support.zcache import settle, wait_for
 
 KEYS = {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
 TRAIN = {f"ours/train/{i}": b"%d" % i * 1000 for i in range(8)}
@@ -257,6 +259,81 @@ def test_requests_for_a_silent_store_block_neither_the_status_nor_prefetching(cl
     assert "already runs 32 requests" in pod.run("zcache", "refresh", "/mnt/data", status=1)
     assert "a Kubernetes volume" in pod.run("zcache", "status")
     assert pod.requests(("follow", {}))[0][0] == 200
+
+
+# Sends a request on several connections, and hangs up at the end of its input.
+IMPATIENT_CLIENT = """
+import socket, sys
+count, route, body = sys.argv[1:]
+sockets = [socket.socket(socket.AF_UNIX) for _ in range(int(count))]
+for s in sockets:
+    s.connect("/run/zcache/pod.sock")
+    s.sendall(f"POST /v1/{route} HTTP/1.0\\r\\nContent-Length: {len(body)}\\r\\n\\r\\n{body}".encode())
+sys.stdin.read()
+"""
+
+
+def start_requests(cluster, pod, count, route, paths):
+    return cluster.start(pod, "/usr/bin/python3", "-Ic", IMPATIENT_CLIENT, str(count), route,
+                         json.dumps({"paths": paths}))
+
+
+def connections(process):
+    """Counts the accepted connections of a process on named Unix sockets."""
+    with open(f"/proc/{process}/net/unix", encoding="utf-8") as f:
+        accepted = {f"socket:[{row[6]}]" for row in map(str.split, f) if row[5] == "03" and len(row) == 8}
+    count = 0
+    for name in os.listdir(f"/proc/{process}/fd"):
+        with contextlib.suppress(FileNotFoundError):
+            count += os.readlink(f"/proc/{process}/fd/{name}") in accepted
+    return count
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize("route, shape", [*itertools.product(["cached", "refresh", "warm"], ["list", "tree"]),
+                                          ("locate", "list")])
+def test_a_request_ends_when_its_client_has_gone(cluster, route, shape):
+    directories = 64
+    for i in range(directories):
+        cluster.put(f"ours/wide/{i}/file", b"")
+    pod = cluster.pod("impatient")
+    if route == "refresh":  # it repeats only cached listings
+        pod.run("ls", "-R", "/mnt/data/wide")
+    top, listed = pod.roots["data"] + "/wide", set()
+
+    def hold(request):
+        if request.operation == "ListObjects" and "delimiter" not in request.query:
+            return Rejection(403, "AccessDenied")  # one recursive listing would complete the request
+        if found := re.match(r"ours/wide/(\d+)/", request.key or request.query.get("prefix", "")):
+            listed.add(found[1])
+            cluster.flowing.wait(120)
+        return None
+    cluster.flowing.clear()
+    cluster.proxy.filter = hold
+    paths = [top] if shape == "tree" else [f"{top}/{i}/file" for i in range(directories)]
+    client = start_requests(cluster, pod, 1, route, paths)
+    wait_for(lambda: listed, message="the request does not reach the store")
+    assert client.communicate()[0] == ""
+    let_timers_run(2)
+    cluster.flowing.set()
+    wait_for(lambda: connections(cluster.node.daemon.pid) == 0, message="the daemon keeps the request")
+    settle([cluster.node.daemon])
+    assert len(listed) <= 16  # the listings that a walk has in flight
+    assert f"of {directories} files" in pod.run("zcache", "status", "--cached", "/mnt/data/wide")
+
+
+def test_abandoned_requests_count_while_the_daemon_waits_for_the_store(cluster):
+    pod = cluster.pod("impatient")
+    cluster.flowing.clear()
+    cluster.proxy.filter = lambda request: None if cluster.flowing.wait(120) else Rejection(0)
+    paths = [pod.roots["data"] + "/train/0"]
+    client = start_requests(cluster, pod, 32, "locate", paths)
+    wait_for(lambda: connections(cluster.node.daemon.pid) >= 32)
+    assert client.communicate()[0] == ""
+    let_timers_run(1)
+    assert "already runs 32 requests" in pod.run("zcache", "refresh", "/mnt/data", status=1)
+    cluster.flowing.set()
+    wait_for(lambda: pod.requests(("locate", {"paths": paths}))[0][0] == 200, message="the requests still count")
 
 
 def test_further_warm_ups_of_a_namespace_wait_and_others_do_not(cluster):

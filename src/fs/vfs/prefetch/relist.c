@@ -15,6 +15,7 @@
 
 struct relist {
     struct zc_vfs *v;
+    const struct zc_hangup *client;
     struct zc_error failure;
     /* The remaining members are for zc_vfs_expire_paths. */
     pthread_mutex_t lock;
@@ -129,7 +130,8 @@ static int expire_path(struct relist *x, const char *path)
 }
 
 int zc_vfs_expire_paths(struct zc_vfs *v, const char *const *paths, size_t n, bool targets,
-                        zc_vfs_scope_fn *fn, void *user, struct zc_error *err)
+                        const struct zc_hangup *client, zc_vfs_scope_fn *fn, void *user,
+                        struct zc_error *err)
 {
     static const struct vfs_walk_ops with_targets = {.file = relist_skip_file,
                                                      .failed = relist_failed,
@@ -139,6 +141,10 @@ int zc_vfs_expire_paths(struct zc_vfs *v, const char *const *paths, size_t n, bo
     struct relist x = {.v = v, .fn = fn, .user = user};
     pthread_mutex_init(&x.lock, NULL);
     for (size_t i = 0; i < n; i++) {
+        if (zc_has_hung_up(client)) {
+            relist_failed(&x, paths[i], -ECANCELED);
+            break;
+        }
         int r = targets ? vfs_walk(v, paths[i], &with_targets, &x) : expire_path(&x, paths[i]);
         if (r < 0)
             relist_failed(&x, paths[i], r);
@@ -182,6 +188,8 @@ static int relist_drop_deleted(void *user, struct vfs_dir *d)
     struct relist *x = user;
     char name[ZC_NAME_BYTES];
     for (uint32_t at = 0; relist_next_subdirectory(d, &at, name);) {
+        if (zc_has_hung_up(x->client))
+            return -ECANCELED;
         struct vfs_place found;
         int r = vfs_place_lookup(x->v, d, name, &found);
         if (r == 0)
@@ -211,10 +219,11 @@ static struct vfs_dir *relist_find(struct zc_vfs *v, struct zc_vfs_source *s, co
 static void relist_source(struct relist *x, struct zc_vfs_source *s,
                           const struct zc_vfs_scope *scope)
 {
-    static const struct vfs_walk_ops ops = {.dir = relist_drop_deleted,
-                                            .file = relist_skip_file,
-                                            .failed = relist_failed,
-                                            .lists = relist_is_cached};
+    const struct vfs_walk_ops ops = {.dir = relist_drop_deleted,
+                                     .file = relist_skip_file,
+                                     .failed = relist_failed,
+                                     .lists = relist_is_cached,
+                                     .client = x->client};
     struct vfs_dir *d = relist_find(x->v, s, scope->path);
     if (!d)
         return;
@@ -233,9 +242,12 @@ static void relist_source(struct relist *x, struct zc_vfs_source *s,
                      s->cfg.tenant_len ? "the store" : s->identity);
 }
 
-int zc_vfs_relist(struct zc_vfs *v, const struct zc_vfs_scope *scope, struct zc_error *err)
+int zc_vfs_relist(struct zc_vfs *v, const struct zc_vfs_scope *scope,
+                  const struct zc_hangup *client, struct zc_error *err)
 {
-    struct relist x = {.v = v};
+    struct relist x = {.v = v, .client = client};
+    if (zc_has_hung_up(client))
+        return zc_error_set(err, -ECANCELED, "the client has hung up");
     for (struct zc_vfs_source *s = source_next(v, NULL); s; s = source_next(v, s)) {
         if (s->cfg.ttl_ns && strcmp(s->identity, scope->source) == 0)
             relist_source(&x, s, scope);

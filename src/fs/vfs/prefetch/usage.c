@@ -138,10 +138,12 @@ static int measure_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t 
     return 0;
 }
 
-int zc_vfs_usage(struct zc_vfs *v, const char *path, struct zc_vfs_usage *out, struct zc_error *err)
+int zc_vfs_usage(struct zc_vfs *v, const char *path, const struct zc_hangup *client,
+                 struct zc_vfs_usage *out, struct zc_error *err)
 {
     struct tally t = {.v = v, .err = err};
-    int r = tally_walk(&t, &path, 1, (struct vfs_walk_ops){.file = measure_file, .follows = true});
+    const struct vfs_walk_ops ops = {.file = measure_file, .follows = true, .client = client};
+    int r = tally_walk(&t, &path, 1, ops);
     if (r == 0)
         *out = t.usage;
     return r;

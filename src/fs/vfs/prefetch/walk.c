@@ -70,6 +70,12 @@ static void walk_listed(struct vfs_wait *w, int err)
     pthread_mutex_unlock(&k->lock);
 }
 
+/* Returns the result so far, which is r unless the client has hung up. */
+static int walk_check(const struct walk *k, int r)
+{
+    return r == 0 && zc_has_hung_up(k->ops->client) ? -ECANCELED : r;
+}
+
 static int walk_push(struct walk *k, struct vfs_dir *d)
 {
     struct walk_dir *wd = calloc(1, sizeof(*wd));
@@ -164,6 +170,7 @@ static void walk_resolve_link(void *user, size_t i)
 /* Empties the batch of links, and follows them unless the walk has ended with the result r. */
 static int walk_follow_links(struct walk *k, int r)
 {
+    r = walk_check(k, r);
     if (r == 0)
         zc_thread_each(k->n_links, WALK_LINK_THREADS, walk_resolve_link, k);
     for (size_t i = 0; i < k->n_links; i++) {
@@ -276,6 +283,7 @@ static int walk_run(struct walk *k, int r)
     for (;;) {
         struct walk_dir *wd;
         struct zc_list *it;
+        r = walk_check(k, r);
         while (r == 0 && (wd = walk_next(k))) {
             if (!k->ops->lists || k->ops->lists(k->user, wd->d))
                 vfs_list(k->v, wd->d, &wd->wait);

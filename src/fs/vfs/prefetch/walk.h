@@ -25,6 +25,8 @@ struct vfs_walk_ops {
      * the way to them, even if its path is a link that cannot be followed. */
     bool self_contained;
     /* The remaining members may be NULL. */
+    /* After its hangup, the walk waits for its requests in flight, and returns -ECANCELED. */
+    const struct zc_hangup *client;
     vfs_enter_fn *enter; /* may be called on several threads at once */
     /* Called for the path and each link's target, if it is a directory, before it is listed. */
     int (*tree)(void *user, struct vfs_dir *d);
