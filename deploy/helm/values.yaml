@@ -14,6 +14,7 @@ endpoints: []
 cacheDir: ""
 
 # Options of `zcache mount`; see `man zcache-mount`. A per-source option is the default for all volumes of all tenants.
+# Quote file-mode and dir-mode.
 options:
   keep-cache: "yes"
   log-level: info

@@ -56,11 +56,23 @@ priorityClassName: {{ .Values.priorityClassName | default "system-node-critical"
 [mount]
 {{- $fixed := dict "allow-other" "yes" "writable" "yes" "cluster-key" "/etc/zcache/cluster.key" }}
 {{- range $name, $value := merge $fixed .Values.options (dict "join" .Release.Name) }}
-{{ $name }} = {{ $value }}
+{{- $text := include "zcache.text" $value }}
+{{- /* A mode up to 511 may be YAML's reading of an octal number. The exceptions are the usual read-only modes. */}}
+{{- if and (has $name (list "file-mode" "dir-mode")) (kindIs "float64" $value) }}
+{{- if and (le $value 511.0) (not (has $text (list "0" "400" "440" "444" "500"))) }}
+{{- fail (printf "quote the value 'options.%s': YAML reads %04o as the number %s" $name (int $value) $text) }}
+{{- end }}
+{{- end }}
+{{ $name }} = {{ $text }}
 {{- end }}
 {{ end }}
 
-{{- /* A map whose values are all strings. Helm would print a large number with an exponent. */ -}}
+{{- /* A scalar as text. Helm would print a large number with an exponent. */ -}}
+{{- define "zcache.text" -}}
+{{ if kindIs "float64" . }}{{ toJson . }}{{ else }}{{ . }}{{ end }}
+{{- end }}
+
+{{- /* A map whose values are all strings. */ -}}
 {{- define "zcache.strings" -}}
 {{- $strings := dict }}
 {{- range $name, $value := . }}

@@ -25,14 +25,14 @@ spec:
         {{- if eq $name "app" }}
         {{- fail "remove 'app' from the value 'podLabels': the chart selects its pods by that label" }}
         {{- end }}
-        {{ quote $name }}: {{ quote $value }}
+        {{ quote $name }}: {{ include "zcache.text" $value | quote }}
         {{- end }}
       {{- if .Values.csi }}
       annotations:
         # A changed configuration replaces the pods.
         checksum/config: {{ list (include "zcache.conf" .) .Values.files | toJson | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
+        {{- include "zcache.strings" . | nindent 8 }}
         {{- end }}
       {{- end }}
     spec:

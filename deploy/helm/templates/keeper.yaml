@@ -22,7 +22,7 @@ spec:
       containers:
         - name: keeper
           {{- include "zcache.image" . | nindent 10 }}
-          args: [keep{{ with .Values.keeperLimit }}, --limit, {{ quote . }}{{ end }}]
+          args: [keep{{ with .Values.keeperLimit }}, --limit, {{ include "zcache.text" . | quote }}{{ end }}]
           securityContext:
             privileged: true # needed to unmount on the node
           # No memory limit, because the keeper stores the state of all open files while it holds a mount.

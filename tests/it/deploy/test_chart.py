@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 from servers import s3
-from support.guides import Guide
+from support.guides import Guide, code_blocks
 from support.paths import ROOT
 
 pytestmark = pytest.mark.full
@@ -69,6 +69,40 @@ def objects(values, chart=CHART):
     result = render(values, chart=chart, only=())
     assert result.returncode == 0, result.stderr
     return {(entry["kind"], entry["metadata"]["name"]): entry for entry in yaml.safe_load_all(result.stdout) if entry}
+
+
+def configuration(options, *arguments):
+    result = render(f"options: {options}", only=("--show-only", "templates/config.yaml", *arguments))
+    if result.returncode:
+        return result.stderr
+    return list(yaml.safe_load_all(result.stdout))[-1]["data"]["zcache.conf"].splitlines()
+
+
+@pytest.mark.parametrize("number", ["0", "0.05", "999999", "1000000", "1300000", "4294967294", "1099511627776"])
+def test_a_number_keeps_its_digits(number):
+    for arguments in [f"{{cache-size: {number}}}"], ["{}", "--set", f"options.cache-size={number}"]:
+        assert f"cache-size = {number}" in configuration(*arguments)
+    rendered = objects(f"{{podLabels: {{a: {number}}}, podAnnotations: {{a: {number}}}, keeperLimit: {number}}}")
+    daemon, keeper = (rendered["DaemonSet", name]["spec"]["template"] for name in ("zcache", "zcache-keeper"))
+    assert daemon["metadata"]["labels"]["a"] == daemon["metadata"]["annotations"]["a"] == number
+    assert keeper["spec"]["containers"][0]["args"] == ["keep", *(["--limit", number] if number != "0" else [])]
+
+
+@pytest.mark.parametrize("option", ["file-mode", "dir-mode"])
+@pytest.mark.parametrize("mode", "400 440 444 500 550 555 600 640 644 660 664 666 700 750 755 770 775 777".split())
+def test_a_mode_keeps_its_digits_or_is_refused(option, mode):
+    assert f"{option} = {mode}" in configuration(f"{{{option}: {mode}}}")
+    assert f"{option} = 0{mode}" in configuration(f'{{{option}: "0{mode}"}}')
+    assert f"{option} = 0{mode}" in configuration("{}", "--set", f"options.{option}=0{mode}")
+    assert f"quote the value 'options.{option}': YAML reads 0{mode} as" in configuration(f"{{{option}: 0{mode}}}")
+
+
+def test_no_upgrade_command_of_the_manual_waits_for_the_keepers():
+    """The default strategy of Helm 4 never sees an OnDelete DaemonSet with a new image as ready."""
+    commands = [line for page in Path(ROOT, "docs").rglob("*.md")
+                for block in code_blocks(page.read_text("utf-8"), "sh")
+                for line in block.replace("\\\n", "").splitlines() if re.match("helm (upgrade|rollback)", line)]
+    assert commands and all("--wait=legacy" in command.split() for command in commands), commands
 
 
 def test_the_usual_values_of_a_driver_take_effect():
