@@ -34,6 +34,8 @@ CONTROLLERS = ("daemonset,serviceaccount,persistentvolume-binder,pvc-protection,
                "nodelifecycle,resourcequota,job,statefulset,deployment,replicaset,"
                "root-ca-certificate-publisher-controller")
 API_SERVICE = "10.214.255.1"  # the address of the Service `kubernetes`
+RESTRICTED = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}, "runAsNonRoot": True,
+              "runAsUser": 1000, "runAsGroup": 1000, "seccompProfile": {"type": "RuntimeDefault"}}
 
 # Process 1 of a node. The kubelet would set the sysctls for the whole machine, so plain files cover them.
 BOOT = """
@@ -171,7 +173,7 @@ class Cluster:
 
     def run(self, *command, check=True):
         r = subprocess.run(command, env=self.env, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                           timeout=400, check=False)
+                           timeout=900, check=False)
         assert r.returncode == 0 or not check, f"{' '.join(command)}: status {r.returncode}\n{r.stdout}{r.stderr}"
         return r.stdout if check else r.stdout + r.stderr
 
@@ -235,10 +237,8 @@ class Cluster:
         self.start("kube-scheduler", *common)
 
     def container_defaults(self):
-        """Gives containers this machine's programs below /machine, so that an image with PyTorch can be small."""
+        """Returns containerd's defaults without their resource limits, which may exceed this machine's."""
         spec = json.loads(self.run("ctr", "oci", "spec"))
-        spec["mounts"] += [{"destination": "/machine" + path, "source": path, "type": "bind", "options": ["bind", "ro"]}
-                           for path in ("/usr", "/etc/alternatives")]
         del spec["process"]["rlimits"]
         return spec
 
@@ -306,7 +306,7 @@ class Cluster:
         for number in 1, 2:
             self.start_node(number)
         wait_for(lambda: sum(not node["spec"].get("taints") for node in self.api("/api/v1/nodes")["items"]) == 2,
-                 "the nodes are not ready")
+                 "the nodes are not ready", 1200)  # each node first unpacks the images
 
     def shut_down(self):
         """Kills the nodes and the control plane, and removes the cgroups of the containers that were running."""

@@ -5,14 +5,22 @@ import contextlib
 import io
 import json
 import pathlib
+import platform
 import re
+import shlex
+import shutil
+import subprocess
+import sys
 import tarfile
 import threading
+import time
 
 import yaml
-from cluster import IMAGES, NODES, PREVIOUS, add_member, wait_for, write, write_layer
+from cluster import IMAGES, NODES, PREVIOUS, RESTRICTED, wait_for, write, write_layer
+from servers.s3 import CACHE
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+INPUTS = CACHE + "/kube-guide"  # written by install-guide
 BUCKET = "my-bucket"
 TRAIN, PROVISIONER = "localhost/train:1", "localhost/provisioner:1"
 SAMPLES = {f"imagenet/train/{i % 2}/{i}.ppm": b"P6 1 1 255\n" + bytes([i, i, i]) for i in range(64)}
@@ -50,24 +58,41 @@ for name, pattern, repeats in ("a large file", "00", 1), ("small files", "[1-3]?
 """
 
 
-def write_images(cluster, provisioner):
+def pack_wheel(binary, work, directory):
+    """Packs an executable as scripts/release does."""
+    prefix = pathlib.Path(work, "prefix")
+    for source, name in (binary, "bin/zcache"), (ROOT / "LICENSE", "share/doc/zcache/LICENSE"):
+        (prefix / name).parent.mkdir(parents=True)
+        shutil.copy(source, prefix / name)
+    subprocess.run([sys.executable, ROOT / "deploy/portable/make_wheel.py", prefix, ROOT,
+                    (ROOT / "VERSION").read_text("ascii").strip(), platform.machine(), directory],
+                   env={"SOURCE_DATE_EPOCH": str(int(time.time()))}, check=True)
+
+
+def write_training_image(cluster, wheel):
+    """Builds the guide's Containerfile on the base from install-guide, without a network."""
+    context = pathlib.Path(cluster.work, "context")
+    shutil.copytree(ROOT / "examples", context / "examples")
+    (context / "build-release").mkdir()
+    if wheel:
+        shutil.copy(wheel, context / "build-release")
+    else:
+        pack_wheel(cluster.binary, cluster.work, context / "build-release")
+    page = (ROOT / "docs/guide/containers.md").read_text("utf-8")
+    steps = re.search(r"^```dockerfile\nFROM \S+\n(.*?)^```", page, re.M | re.S)[1]
+    (context / "Containerfile").write_text(f"FROM localhost/pytorch\n{steps}", "utf-8")
+    podman = ["podman", "--root", INPUTS + "/images", "--runroot", INPUTS + "/run", "--runtime", "runc"]
+    cluster.run(*podman, "build", "--isolation", "chroot", "--layers=false", "-t", TRAIN, str(context))
+    cluster.run(*podman, "save", "--output", cluster.work + "/train.tar", TRAIN)
+    cluster.run(*podman, "rmi", TRAIN)
+
+
+def write_images(cluster, wheel):
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w") as root:
-        root.add(provisioner, "csi-provisioner")
+        root.add(INPUTS + "/provisioner", "csi-provisioner")
     write_layer(cluster.work + "/provisioner.tar", layer, [([PROVISIONER], ["/csi-provisioner"])], [])
-    layer = io.BytesIO()
-    with tarfile.open(fileobj=layer, mode="w", dereference=True) as root:
-        root.add(cluster.binary, "opt/zcache")
-        root.add(ROOT / "python/src/zcache", "python/zcache")
-        root.add(ROOT / "examples/two_nodes.py", "two_nodes.py")
-        links = {"usr": "/machine/usr", "etc/alternatives": "/machine/etc/alternatives",
-                 **{name: "usr/" + name for name in ("bin", "lib", "lib64")}}
-        for name, target in links.items():
-            add_member(root, name, type=tarfile.SYMTYPE, linkname=target)
-        add_member(root, "tmp", type=tarfile.DIRTYPE, mode=0o1777)
-    write_layer(cluster.work + "/train.tar", layer, [([TRAIN], ["sh"])],
-                ["PATH=/opt:/usr/bin", "PYTHONPATH=/python", "OMP_NUM_THREADS=1", "AWS_EC2_METADATA_DISABLED=true",
-                 "PET_REDIRECTS=1", "PET_TEE=1"])  # the torchrun of Debian 12 fails with their defaults
+    write_training_image(cluster, wheel)
 
 
 class Guide:
@@ -83,7 +108,7 @@ class Guide:
             test.client.put_object(Bucket=BUCKET, Key="guide/" + key, Body=data)
         for namespace in "lab", "rival":
             self.cluster.api("/api/v1/namespaces", {"metadata": {
-                "name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "baseline"}}})
+                "name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
             test.put_keys(namespace, "keys", "first")
 
     def record(self, request):
@@ -142,7 +167,8 @@ class Guide:
         self.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
             "nodeName": NODES[0], "terminationGracePeriodSeconds": 1,
             "securityContext": {"runAsUser": 1000, "fsGroup": 1000},
-            "containers": [{"name": "main", "image": TRAIN, "command": ["sleep", "100000"], "volumeMounts": mounts}],
+            "containers": [{"name": "main", "image": TRAIN, "command": ["sleep", "100000"], "volumeMounts": mounts,
+                            "securityContext": RESTRICTED}],
             "volumes": list(volumes.values())}}, namespace=namespace)
         path = f"/api/v1/namespaces/{namespace}/pods/{name}"
         wait_for(lambda: self.cluster.api(path)["status"]["phase"] == "Running", f"{name} does not start")
@@ -259,6 +285,7 @@ class Guide:
             "volumeClaimTemplates": [claim], "template": {"metadata": {"labels": labels}, "spec": {
                 "terminationGracePeriodSeconds": 1, "securityContext": {"runAsUser": 1001, "fsGroup": 1001},
                 "containers": [{"name": "main", "image": IMAGES[0],
+                                "securityContext": {**RESTRICTED, "runAsUser": 1001},
                                 "volumeMounts": [{"name": "out", "mountPath": "/out"}],
                                 "command": ["sh", "-ec", "mkdir /tmp/a; hostname >/tmp/a/name; cp -a /tmp/a/. /out; "
                                                          "sleep 100000"]}]}}}})
@@ -285,6 +312,31 @@ class Guide:
             self.upgrade()
         [log] = self.finish("upgraded")
         assert "waiting" in log and "1 file" in log, log
+
+    def the_upgrade_command_ends_and_undoes_only_a_broken_upgrade(self):
+        [command] = re.findall(r"^helm upgrade .*", self.text.replace("\\\n", ""), re.M)
+        command = [*shlex.split(command.replace("deploy/helm", str(ROOT / "deploy/helm"))), "--rollback-on-failure"]
+        pod = self.start_pod("kept", self.inline("upgraded", writable="true"), control=False)
+        keepers = {keeper["metadata"]["uid"] for keeper in self.cluster.pods("zcache-keeper")}
+        image = IMAGES[self.test.generation % 2]
+        self.test.generation += 1
+        self.cluster.run(*command, "--set", "image=" + image)
+        assert {daemon["spec"]["containers"][0]["image"] for daemon in self.cluster.pods("zcache")} == {image}
+        self.test.wait_for_daemons(image)
+        pod("sh", "-c", "echo before >/data/before")
+
+        said = self.cluster.run("helm", "upgrade", "zcache", str(ROOT / "deploy/helm"), "-n", "zcache",
+                                "--reuse-values", "--wait", "--timeout", "20s", check=False)
+        assert "zcache-keeper" in said and "Updated: 0/2" in said, f"the guide may drop --wait=legacy: {said}"
+
+        # The timeout also limits the rollback.
+        said = self.cluster.run(*command, "--set", "image=localhost/missing,imagePullPolicy=Never", "--timeout", "2m",
+                                check=False)
+        assert "has been rolled back" in said, said
+        self.test.wait_for_daemons(image)
+        assert pod("cat", "/data/before") == "before\n"
+        assert {keeper["metadata"]["uid"] for keeper in self.cluster.pods("zcache-keeper")} == keepers
+        self.kubectl("delete", "pod", "kept")
 
     def further_installations_work_beside_the_first(self):
         """One has the previous release, so the scenario also compares the speed of cached reads."""
@@ -319,4 +371,5 @@ class Guide:
                 self.another_namespace_gets_nothing_and_a_sub_path_only_its_part,
                 self.replicas_get_separate_prefixes_that_outlive_their_claims,
                 self.the_sidecar_serves_a_pod_without_privileges, self.a_warm_up_survives_an_upgrade,
+                self.the_upgrade_command_ends_and_undoes_only_a_broken_upgrade,
                 self.further_installations_work_beside_the_first, self.an_inline_volume_works_through_a_rollback)

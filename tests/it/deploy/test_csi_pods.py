@@ -86,6 +86,14 @@ def test_a_replaced_pod_copies_over_the_files_of_its_predecessor(node, server, n
     assert "Permission denied" in run_as(user + 1, volume, group + 1, "echo >> best")[1]
 
 
+def test_pods_share_the_locks_of_a_claim_only_with_the_same_fs_group(node, server, new_bucket):
+    csi = next(yaml.safe_load_all(examples("kubernetes", "Claims", new_bucket(server))[0]))["spec"]["csi"]
+    first, same, other = (publish(node, csi, group=group, claim="runs") for group in ("2000", "2000", "3000"))
+    pathlib.Path(first.join("lock")).write_bytes(b"stored")
+    for volume, status in (same, 1), (other, 0):
+        assert subprocess.call(["flock", first.join("lock"), "flock", "-n", volume.join("lock"), "true"]) == status
+
+
 def test_the_notes_of_the_chart_repeat_the_guide():
     [example] = examples("kubernetes", "Writing", "my-bucket")
     notes = pathlib.Path(ROOT, "deploy/helm/templates/NOTES.txt").read_text(encoding="utf-8")

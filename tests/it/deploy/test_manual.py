@@ -61,7 +61,8 @@ def test_the_index_links_to_every_page():
 def test_the_code_of_the_guide_is_in_fenced_blocks_with_a_language():
     """The tests that run the guide would miss any other block."""
     for page in files("README.md", "docs/guide/*.md", "examples/*.md"):
-        prose = re.sub(r"^```(sh|python|yaml|json|text)\n.*?^```$", "", page.read_text("utf-8"), flags=re.M | re.S)
+        prose = re.sub(r"^```(sh|python|yaml|json|text|dockerfile)\n.*?^```$", "", page.read_text("utf-8"),
+                       flags=re.M | re.S)
         assert not re.findall(r"^(?:```|    ).*", prose, re.M), page
 
 
