@@ -14,8 +14,13 @@ as the range of its rounds.
 Each second-level heading covers at most one section. Without new results, it keeps its published text.
 
 The README's section on performance has a template of its own, which draws on several sections. Its figures are those
-of the page, and a line without new results keeps its published text. {SECTION/LINE.verdict~OTHER} compares two times in
-words.
+of the page, and a line without new results keeps its published text.
+
+    {SECTION/LINE.verdict~OTHER}  two times, compared in words
+    {SECTION/LINE.verdict}        a ratio in words
+    {SECTION/LINE.rival}          the name of the rival that the line has measured
+
+A * in the name of a line stands for the rival with the shortest median time, so no template can choose its baseline.
 """
 
 import re
@@ -24,12 +29,14 @@ from typing import Any
 
 from .measure import TOLERANCE, Line, show
 
-RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline|range|verdict))?(?:~([\w-]+))?\}")
+RESULT = re.compile(r"\{(\w+)/([\w*-]+)(?:\.(zcache|baseline|range|verdict|rival))?(?:~([\w*-]+))?\}")
 SECTION = re.compile(r"^\{(\w+)\}$", re.M)
 NOISE = "†"
 MISSING = "not measured"
 WIDTH = 100
 MAX_SPREAD = 2  # of the highest round to the lowest, for a ratio that is published as a median
+# The other systems that the benchmarks of PyTorch measure, by their word in the names of lines.
+RIVALS = {"mountpoint": "mountpoint-s3", "rclone": "rclone", "s3fs": "s3fs", "direct": "S3 Connector for PyTorch"}
 
 
 def with_unit(value: float, unit: str) -> str:
@@ -64,6 +71,11 @@ def is_noise(line: dict[str, Any], other: dict[str, Any] | None) -> bool:
     return line["kind"] == "ratio" and line["min"] < 1 < line["max"]
 
 
+def in_words(factors: tuple[float, float], is_faster: bool) -> str:
+    numbers = dict.fromkeys(f"{factor:.1f}" for factor in factors)
+    return f"{' to '.join(numbers)} times as {'fast' if is_faster else 'slow'}"
+
+
 def verdict(ours: dict[str, Any], theirs: dict[str, Any]) -> str:
     """Two times tie if their rounds overlap, or if they differ no more than a system may differ from itself."""
     shorter, longer = sorted([ours, theirs], key=lambda line: line["median"])
@@ -71,17 +83,37 @@ def verdict(ours: dict[str, Any], theirs: dict[str, Any]) -> str:
         return "a tie"
     ratio = Line("", "", "s")  # formed per round, like the ratios of the page
     ratio.ours, ratio.theirs = longer["ours"], shorter["ours"]
-    factors = dict.fromkeys(f"{factor:.1f}" for factor in bounds(ratio.as_json()))
-    return f"{' to '.join(factors)} times as {'fast' if ours is shorter else 'slow'}"
+    return in_words(bounds(ratio.as_json()), ours is shorter)
+
+
+def ratio_verdict(line: dict[str, Any]) -> str:
+    """The verdict on a ratio of speeds or of times."""
+    if is_noise(line, None) or max(line["median"], 1 / line["median"]) <= 1 + TOLERANCE:
+        return "a tie"
+    is_larger, (low, high) = line["median"] > 1, bounds(line)
+    return in_words((low, high) if is_larger else (1 / high, 1 / low), is_larger == line["unit"].endswith("/s"))
+
+
+def fastest_rival(pattern: str, lines: dict[str, Any]) -> str:
+    """The word of the fastest rival that has a line of this pattern, or * if none has."""
+    measured = [rival for rival in RIVALS if pattern.replace("*", rival) in lines]
+    return min(measured, key=lambda rival: lines[pattern.replace("*", rival)]["median"], default="*")
+
+
+def resolve(pattern: str, lines: dict[str, Any]) -> str:
+    return pattern.replace("*", fastest_rival(pattern, lines))
 
 
 def result(match: re.Match[str], lines: dict[str, Any]) -> str:
     """The text for a match of RESULT, given the lines of its section by name."""
-    _, name, field, other = match.groups()
-    if name not in lines:
+    _, pattern, field, other = match.groups("")
+    name, other = resolve(pattern, lines), resolve(other, lines)
+    if name not in lines or field == "verdict" and other and other not in lines:
         return MISSING
+    if field == "rival":
+        return RIVALS[fastest_rival(pattern, lines)]
     if field == "verdict":
-        return verdict(lines[name], lines[other])
+        return verdict(lines[name], lines[other]) if other else ratio_verdict(lines[name])
     return cell(lines[name], field) + NOISE * (not field and is_noise(lines[name], lines.get(other)))
 
 
@@ -156,7 +188,7 @@ def render_readme(template: str, records: dict[str, Any], readme: str) -> str:
     lines = {section: {line["name"]: line for line in record["lines"]} for section, record in records.items()}
 
     def render_row(row: str) -> str:
-        if any(name not in lines.get(section, {}) for section, name, *_ in RESULT.findall(row)):
+        if any(result(match, lines.get(match[1], {})) == MISSING for match in RESULT.finditer(row)):
             pattern = ".*".join(map(re.escape, RESULT.sub("\0", row).split("\0")))
             if published := re.search(f"^{pattern}$", readme, re.M):
                 return published[0]

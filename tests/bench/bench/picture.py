@@ -3,6 +3,7 @@
 
 import html
 import itertools
+import math
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -14,6 +15,8 @@ Lines = dict[str, dict[str, Any]]
 INK, GRID, GREY = "#333", "#ddd", "#999"
 BLUE, ORANGE, GREEN, PINK = "#0072b2", "#e69f00", "#009e73", "#cc79a7"
 MARGIN = 16
+BAR_WIDTH = 100
+OUTLIER = 3  # a bar that is this many times as long as the next one is broken off
 STEPS = {"first": "First epoch of shards", "cached": "Cached epoch of shards", "small": "Cached epoch of small files",
          "overflow": "Shards, twice the cache's size", "model": "Uncached model load"}
 SYSTEMS = {"zcache": ("zcache", BLUE), "mountpoint": ("mountpoint-s3", ORANGE), "rclone": ("rclone", GREEN),
@@ -40,21 +43,24 @@ def document(width: int, height: int, shapes: list[str]) -> str:
 
 def bars(lines: Lines, step: str, left: float, top: float) -> Iterator[str]:
     results = [lines[f"{step}-{system}"] for system in SYSTEMS]
-    start, scale = left + 92, 100 / max(result["max"] for result in results)
+    *_, second, longest = sorted(bounds(result)[1] for result in results)
+    start, scale = left + 92, BAR_WIDTH / (1.25 * second if longest > OUTLIER * second else longest)
     yield text(left, top, STEPS[step], more=BOLD)
     for row, (result, (name, colour)) in enumerate(zip(results, SYSTEMS.values(), strict=True), 1):
-        y, (low, high) = top + 20 * row, bounds(result)
+        y, (low, high) = top + 20 * row, (min(scale * seconds, BAR_WIDTH) for seconds in bounds(result))
         yield text(start - 6, y, name, "end")
-        yield line(start, y - 4, start + scale * high, y - 4, colour, 'stroke-width="14" stroke-opacity="0.4"')
-        yield line(start, y - 4, start + scale * low, y - 4, colour, 'stroke-width="14"')
-        yield text(start + scale * high + 5, y, cell(result, None))
+        yield line(start, y - 4, start + high, y - 4, colour, 'stroke-width="14" stroke-opacity="0.4"')
+        yield line(start, y - 4, start + low, y - 4, colour, 'stroke-width="14"')
+        if bounds(result)[1] > OUTLIER * second:
+            yield line(start + high - 14, y + 5, start + high - 8, y - 13, "white", 'stroke-width="4"')
+        yield text(start + high + 5, y, cell(result, None))
 
 
 def training(lines: Lines) -> str:
     places = [(MARGIN + 296 * column, 26 + 136 * row) for row in range(2) for column in range(3)]
     shapes = [shape for step, place in zip(STEPS, places, strict=False) for shape in bars(lines, step, *place)]
     notes = ["Shorter is better.", "Each step has its own scale.", "A pale end is the range of rounds",
-             "that disagree."]
+             "that disagree.", "A broken bar exceeds the scale."]
     left, top = places[-1]
     shapes += [text(left, top + 20 * row, note) for row, note in enumerate(notes, 1)]
     return document(912, 280, shapes)
@@ -65,20 +71,24 @@ def grid_step(most: float) -> float:
     return next(step for power in itertools.count(-2) for n in (1, 2, 5) if most <= 6 * (step := n * 10.0 ** power))
 
 
-def curves(lines: Lines, store: str, left: float) -> Iterator[str]:
-    series = {reader: [lines[name] for name in lines if re.fullmatch(rf"{store}-{reader}-\d+", name)]
-              for reader in READERS}
-    most, count = max(epoch["max"] for results in series.values() for epoch in results), len(series["zcache"])
-    width, top, bottom, step = 330, 70, 250, grid_step(most)
+def epochs_of(lines: Lines, store: str, reader: str) -> list[dict[str, Any]]:
+    return [lines[name] for name in lines if re.fullmatch(rf"{store}-{reader}-\d+", name)]
+
+
+def curves(lines: Lines, store: str, left: float, longest: float) -> Iterator[str]:
+    """All panels have the same scale, which ends at the first grid line above `longest`."""
+    series = {reader: epochs_of(lines, store, reader) for reader in READERS}
+    width, top, bottom, step, count = 330, 70, 250, grid_step(longest), len(series["zcache"])
+    steps = math.ceil(longest / step)
 
     def x(epoch: int) -> float:
         return left + width * (epoch + 0.5) / count
 
     def y(seconds: float) -> float:
-        return bottom - (bottom - top) * seconds / most
+        return bottom - (bottom - top) * seconds / (steps * step)
 
     yield text(left, top - 16, STORES[store], more=BOLD)
-    for seconds in (i * step for i in range(int(most / step) + 1)):
+    for seconds in (i * step for i in range(steps + 1)):
         yield line(left, y(seconds), left + width, y(seconds), GRID)
         yield text(left - 6, y(seconds) + 4, f"{seconds:g} s", "end")
     yield from (text(x(i), bottom + 18, f"epoch {i + 1}", "middle") for i in range(count))
@@ -97,7 +107,8 @@ def epochs(lines: Lines) -> str:
     for name, colour in READERS.values():
         shapes += [line(at, 20, at + 22, 20, colour, 'stroke-width="6"'), text(at + 28, 24, name)]
         at += 50 + 7 * len(name)
-    shapes += [shape for i, store in enumerate(STORES) for shape in curves(lines, store, 52 + 390 * i)]
+    longest = max(epoch["max"] for store in STORES for reader in READERS for epoch in epochs_of(lines, store, reader))
+    shapes += [shape for i, store in enumerate(STORES) for shape in curves(lines, store, 52 + 390 * i, longest)]
     return document(790, 280, shapes)
 
 

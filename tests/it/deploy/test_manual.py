@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of the manual's references and of its generated page. test_commands.py checks that it is installed."""
+"""Tests of the manual's references and of its generated pages. test_commands.py checks that it is installed."""
 
 import importlib
 import pathlib
@@ -10,6 +10,7 @@ import pytest
 from support.paths import ROOT
 
 TREE = pathlib.Path(ROOT).resolve()
+OPTIONS = TREE / "docs/reference/options.md"
 
 
 def files(*patterns):
@@ -29,7 +30,8 @@ def links(page):
 
 
 def anchors(page):
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in matches(r"^#+ (.*)", page)}
+    headings = {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in matches(r"^#+ (.*)", page)}
+    return headings | set(matches(r'<a id="(.*?)">', page))
 
 
 @pytest.mark.in_gate
@@ -84,6 +86,27 @@ def test_named_man_pages_exist():
     for path in files("man/*", "src/**/*.[ch]", "*.md", "docs/**/*.md"):
         for name, section in matches(r"((?:mount\.)?zcache[\w.-]*)(?:\\fR)?\((\d)\)", path):
             assert f"{name}.{section}" in pages, path
+
+
+@pytest.mark.in_gate
+def test_the_options_page_is_that_of_the_program(zc, tmp_path):
+    generated = tmp_path / "options.md"
+    subprocess.run([TREE / "scripts/options-page", "--zcache", zc.binary, "--output", generated], check=True)
+    assert OPTIONS.read_text("utf-8") == generated.read_text("utf-8"), "an option has changed: run scripts/options-page"
+
+
+def test_the_options_page_has_every_option_and_default(zc):
+    ids, text = matches(r'<a id="(.*?)">', OPTIONS), OPTIONS.read_text("utf-8")
+    assert len(ids) == len(set(ids)) == len(anchors(OPTIONS)) - len(matches("^#", OPTIONS))
+    commands = re.findall(r"^  zcache (\w+)  ", zc.ok("--help").stdout, re.M)
+    assert {"mount", "run", "csi"} <= set(commands)
+    for command in commands:
+        names = set(re.findall(r"^  (?:-\w,|   ) --([\w-]+)", zc.ok(command, "--help").stdout, re.M))
+        shared = set(ids) if command in ("mount", "serve") else set()
+        assert {name for name in names - shared if f"{command}-{name}" not in ids} == {"help"}, command
+    defaults = re.findall(r"^\| <a .* \| \S[^|]* \|$", text.partition("## zcache run")[0], re.M)
+    assert len(defaults) == zc.ok("mount", "--help").stdout.count("Default:")
+    assert matches(r"`--chunk-size SIZE` \| Unit of caching; .* 64MiB\. \| 4MiB \|$", OPTIONS)
 
 
 def test_a_benchmark_run_replaces_only_its_own_section(monkeypatch):
@@ -156,9 +179,42 @@ def test_a_verdict_follows_the_rule_of_the_page(monkeypatch, ours, theirs, expec
     assert importlib.import_module("bench.page").fill("{x/a}, {x/a.verdict~b}", record, "", False) == expected
 
 
+@pytest.mark.parametrize("rivals, expected", [
+    ({"mountpoint": 6, "rclone": 4, "s3fs": 3.1}, "s3fs: 3.1 s, a tie"),
+    ({"mountpoint": 6, "rclone": 1.5, "s3fs": 9}, "rclone: 1.5 s, 2.0 times as slow"),
+    ({"mountpoint": 6, "local": 1, "warm": 1}, "mountpoint-s3: 6 s, 2.0 times as fast"),
+    ({"local": 1}, "not measured: not measured, not measured"),
+])
+def test_the_baseline_is_the_fastest_rival(monkeypatch, rivals, expected):
+    monkeypatch.syspath_prepend(TREE / "tests/bench")
+    lines = []
+    for system, seconds in {"zcache": 3, **rivals}.items():
+        line = importlib.import_module("bench.measure").Line(f"a-{system}", "", "s", ratio=False)
+        line.ours = [seconds] * 3
+        lines.append(line.as_json())
+    row = "{x/a-*.rival}: {x/a-*}, {x/a-zcache.verdict~a-*}"
+    assert importlib.import_module("bench.page").fill(row, {"lines": lines}, "", False) == expected
+
+
+@pytest.mark.parametrize("unit, ours, expected", [
+    ("files/s", [7.5, 11.6, 9], "a tie"),
+    ("files/s", [10.5] * 3, "a tie"),
+    ("files/s", [15] * 3, "1.5 times as fast"),
+    ("files/s", [5, 8, 5], "1.2 to 2.0 times as slow"),
+    ("s", [15] * 3, "1.5 times as slow"),
+    ("s", [5] * 3, "2.0 times as fast"),
+])
+def test_the_verdict_on_a_ratio_follows_its_unit(monkeypatch, unit, ours, expected):
+    monkeypatch.syspath_prepend(TREE / "tests/bench")
+    line = importlib.import_module("bench.measure").Line("a", "", unit)
+    line.ours, line.theirs = ours, [10] * 3
+    record = {"lines": [line.as_json()]}
+    assert importlib.import_module("bench.page").fill("{x/a.verdict}", record, "", False) == expected
+
+
 def printed_times(template, text):
     """Maps each result of the template to the numbers that `text` has in its place: one, or a range."""
-    placeholder, times = r"\{(\w+/[\w-]+(?:\.\w+)?)[^}]*\}", {}
+    placeholder, times = r"\{(\w+/[\w*-]+(?:\.\w+)?)[^}]*\}", {}
     for row in re.findall(r"^.*\{.*", (TREE / "tests/bench" / template).read_text("utf-8"), re.MULTILINE):
         parts = re.split(placeholder, row)
         filled = re.search("^" + "([^|;\n]*)".join(map(re.escape, parts[::2])) + "$", text, re.MULTILINE)
@@ -169,9 +225,13 @@ def printed_times(template, text):
 
 def assert_repeats_the_results(readme, published):
     headlines, results = printed_times("report-readme.md", readme), printed_times("report.md", published)
-    times = [(name, time) for name, printed in headlines.items() if ".verdict" not in name for time in printed]
+    times = [(name, time) for name, printed in headlines.items() if "." not in name for time in printed]
     assert len(times) == len(re.findall(r"\d s\b", readme.partition("## Performance")[2].partition("\n## ")[0])) > 0
-    assert [name for name, time in times if time not in results[name]] == []
+    assert len([name for name, _ in times if "*" in name]) == len(times) / 2 == 6
+    for name, time in times:
+        candidates = [results[line][0] for rival in ("mountpoint", "rclone", "s3fs", "direct")
+                      if (line := name.replace("*", rival)) in results]
+        assert time in candidates and float(time[0]) <= min(float(other[-1]) for other in candidates), name
 
 
 @pytest.mark.in_gate
@@ -187,7 +247,7 @@ def test_a_benchmark_run_replaces_only_its_own_figures_in_the_readme(monkeypatch
                                  for name in ("tests/bench/report.md", "tests/bench/report-readme.md", "README.md"))
     identity = {"version": "zcache 9 (abc)", "cores": 5, "processor": "x", "memory": 1, "kernel": "6.1", "disk": "xfs"}
     records = {}
-    for value, (section, name, *_) in enumerate(page.RESULT.findall(template), 1):
+    for value, (section, name) in enumerate(dict.fromkeys(found[:2] for found in page.RESULT.findall(template)), 1):
         line = {"name": name, "kind": "value", "unit": "s", "runs": 3, "repeats": True, "ours": [value] * 3}
         line |= dict.fromkeys(["min", "median", "max", "ours_median", "theirs_median"], value)
         records.setdefault(section, {"identity": identity, "lines": []})["lines"].append(line)
@@ -195,9 +255,9 @@ def test_a_benchmark_run_replaces_only_its_own_figures_in_the_readme(monkeypatch
     assert_repeats_the_results(new, page.render(template, records, dict.fromkeys(records, "command"), set(), ""))
     figures = page.by_heading(new)["## Performance"]
     assert new == readme.replace(page.by_heading(readme)["## Performance"], figures)
-    partly = page.render_readme(summary, {"spark": records["spark"]}, readme)
+    partly = page.render_readme(summary, {"grid": records["grid"]}, readme)
     changed = set(partly.splitlines()) - set(readme.splitlines())
-    assert changed == {row for row in figures.splitlines() if re.match(r"\|.*Spark", row)} != set()
+    assert changed == {row for row in figures.splitlines() if re.match(r"\|.*eight nodes", row)} != set()
 
 
 @pytest.mark.needs("root")
