@@ -109,9 +109,9 @@ def temporary():
 
 def test_the_loader_of_the_readme_yields_the_same_batches_as_on_a_local_disk(zc, store, new_bucket, work):
     files = image_folder(20)
-    mount = zc.mount(*job_sources(new_bucket(store, files)), server=store)
+    mount = zc.mount(f"s3://{new_bucket(store, files)}/imagenet", server=store)
     for name, data in files.items():
-        path = Path(work, "local", name.replace("imagenet", "data"))
+        path = Path(work, name.replace("imagenet", "local"))
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(data)
     [loader] = code_blocks(Path(ROOT, "README.md").read_text("utf-8"), "python")
@@ -123,8 +123,9 @@ transform = torchvision.transforms.ToTensor()
 {loader}
 for images, labels in loader:
     print(labels.tolist(), images.sum((1, 2, 3)).tolist())"""
-    mounted, local = (python(environment(zc), "-c", program.replace("/mnt/job", top))
-                      for top in (mount.path, work + "/local"))
+    Path(work, "data").symlink_to(mount.path)
+    mounted, local = (python({**environment(zc), "HOME": work}, "-c", program.replace("~/data", top))
+                      for top in ("~/data", work + "/local"))
     assert mounted == local and mounted.count(",") == 2 * 19
 
 

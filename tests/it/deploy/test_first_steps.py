@@ -20,6 +20,7 @@ from support.paths import ROOT
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
 README = pathlib.Path(ROOT, "README.md").read_text()
 EXAMPLES = [block for block in code_blocks(README, "sh") if re.search(r"^zcache ", block, re.M)]
+INSTALLATIONS = "scripts/quickstart", "python3 -m venv"
 SAMPLES = [f"imagenet/train/{kind}/{i}.jpg" for kind in ("cat", "dog") for i in range(100)]
 TRAIN = """
 import pathlib, sys
@@ -56,9 +57,9 @@ def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work, shippe
     (home / "cache").symlink_to(shipped_defaults)
     shutil.copy(zc.binary, home / "zcache")
     env = {**zc.env, **store.env(), **hub.env(), "PATH": f".:{zc.env['PATH']}", "no_proxy": "*"}
-    mount, job, *others = EXAMPLES
-    assert len(others) >= 4
-    for example in mount + job, *others:
+    mount, *others = EXAMPLES
+    assert "\nzcache mount s3://my-bucket/imagenet ~/data\n" in mount and len(others) >= 5
+    for example in mount + "grep -x image ~/data/train/1.jpg", *others:
         script = SANDBOX + re.sub(r"(\w+)=\.\.\.", r"\1=$\1", example)
         result = run("unshare", "-m", "bash", "-exc", script, cwd=work, env=env)
         assert result.returncode == 0, result.stdout
@@ -92,17 +93,17 @@ def paste(zc, stores, new_bucket, work, shipped_defaults):
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("has_bucket", [True, False], ids=["bucket", "directory"])
 def test_getting_started_works_as_pasted(paste, work, has_bucket):
-    output = paste("getting-started", omit=("scripts/quickstart", "mkdir -p ~/store" if has_bucket else "export AWS"))
+    output = paste("getting-started", omit=(*INSTALLATIONS, "mkdir -p ~/store" if has_bucket else "export AWS"))
     saved = paste.read("runs/hello.txt") if has_bucket else pathlib.Path(work, "store/runs/hello.txt").read_bytes()
     assert saved == b"hello\n"
     status, staged = code_blocks(Guide("getting-started").text, "text")
     rows = set(re.findall(r"^  \w+(?: \w+)?  ", status, re.M)) - {"  waited  ", "  prefetched  "}  # they follow timing
-    assert len(rows) == 7 and [row for row in rows if row not in output] == [] and staged in output
+    assert len(rows) == 6 and [row for row in rows if row not in output] == [] and staged in output
 
 
 @pytest.mark.needs("root")
 def test_the_commands_on_caching_work_as_pasted(paste):
-    job_mount = Guide("training").blocks("commands")[0].partition("python3")[0]
+    job_mount = Guide("training").blocks("commands")[1].partition("python3")[0]
     output = paste("caching", replace={"zcache snapshot save": job_mount + "zcache snapshot save"})
     assert "warmed 200 files" in output and "/train: complete" in output and "freed 200 files" in output
     assert "removed" in output and "200 files in 4 directories" in output, output
@@ -144,6 +145,19 @@ def test_the_commands_on_training_work_as_pasted(zc, paste, work):
     assert "all nodes answer, and see the same nodes and sources" in output and "during the last" in output
 
 
+@pytest.mark.needs("root")
+def test_the_command_of_the_cluster_guide_joins_two_nodes(zc, paste):
+    [mount] = re.findall(r"^zcache mount .*", Guide("cluster-setup").text, re.M)
+    first, second = (f"--wait-nodes 2 --bind {Nodes(zc).address(number)} --cache-dir /var/cache/{number} /mnt/{number}"
+                     for number in (1, 2))
+    output = paste("cluster-setup", replace={mount: f"""mkdir /mnt/1 /mnt/2
+        {mount.replace("/mnt/data", second)} &
+        {mount.replace("/mnt/data", first)}
+        wait $!
+        ls /mnt/1/train /mnt/2/train"""})
+    assert output.count("cat\ndog\n") == 2
+
+
 @pytest.mark.full
 @pytest.mark.needs("root")
 def test_the_training_guide_trains_on_two_nodes_and_resumes(zc, paste, work):
@@ -154,16 +168,15 @@ def test_the_training_guide_trains_on_two_nodes_and_resumes(zc, paste, work):
     for key in SAMPLES:
         paste.write(key, image.getvalue())
     shutil.copytree(ROOT + "/examples", work + "/examples")
-    shutil.copytree(ROOT + "/python/src/zcache", work + "/package/zcache")
+    shutil.copytree(ROOT + "/python/src/zcache", work + "/python/src/zcache")
     [command] = [block for block in Guide("training").blocks("commands") if block.startswith("torchrun")]
     first = command.replace("torchrun", f"torchrun --redirects 1 --tee 1 --master_port {free_port()}").strip()
     second = first.replace("--node_rank 0", "--node_rank 1").replace("/mnt/job", "/mnt/second")
     job = f"{second} &\n{first}\nwait $!\n"
     output = paste("training", replace={command: job + job.replace("--epochs 3", "--epochs 4"), **on_both_nodes(zc)},
-                   variables={"PYTHONPATH": work + "/package", "TMPDIR": "/var/cache", "OMP_NUM_THREADS": "1",
-                              "GLOO_SOCKET_IFNAME": "lo"})
+                   variables={"TMPDIR": "/var/cache", "OMP_NUM_THREADS": "1", "GLOO_SOCKET_IFNAME": "lo"})
     assert sorted(re.findall(r"rank (\d): resuming after step 12", output)) == ["0", "1"], output
-    assert paste.read("runs/first/checkpoint-000000003.pt") and paste.read("runs/second/checkpoint-000000016.pt")
+    assert paste.read("runs/first/checkpoint-000000004.pt") and paste.read("runs/second/checkpoint-000000016.pt")
 
 
 @pytest.mark.needs("root")

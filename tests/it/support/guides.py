@@ -16,6 +16,7 @@ mkdir /mnt/data
 trap 'zcache umount --all' EXIT
 """
 SAMPLE = {"imagenet/sample": b"sample", "runs/sample": b"sample"}
+OPTION_LINK = re.compile(r"\[(`[^`]*`)\]\(\.\./reference/options\.md#[\w-]+\)")
 # kind of block -> its language and its first characters
 KINDS = {"commands": ("sh", ""), "python": ("python", ""), "policy": ("json", ""), "volume": ("yaml", "csi:"),
          "values": ("yaml", "serviceAccountName:")}
@@ -27,10 +28,12 @@ def code_blocks(text, *languages):
 
 
 class Guide:
-    """`names` replaces the page's placeholders, such as its bucket, which must contain SAMPLE."""
+    """`names` replaces the page's placeholders, such as its bucket, which must contain SAMPLE. In `text`, options
+    have no links."""
 
     def __init__(self, page, names=None):
         self.text = Path(ROOT, f"docs/guide/{page}.md").read_text(encoding="utf-8")
+        self.text = OPTION_LINK.sub(r"\1", self.text)
         for placeholder, name in (names or {}).items():
             self.text = self.text.replace(placeholder, name)
 

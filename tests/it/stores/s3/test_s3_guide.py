@@ -101,8 +101,8 @@ def test_a_snapshot_mount_sends_one_listing(zc, store):
 
 def test_the_listed_errors_are_those_of_a_failed_mount(zc, store):
     env, (point, cache) = login(store, READ), zc.place()
-    mistakes = [{"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}, {"AWS_ACCESS_KEY_ID": "unknown"},
-                {"AWS_SECRET_ACCESS_KEY": "wrong"}, {}, {"ZCACHE_NO_SIGN_REQUEST": "true"}]
+    mistakes = [{"AWS_ACCESS_KEY_ID": "unknown"}, {"AWS_SECRET_ACCESS_KEY": "wrong"}, {},
+                {"ZCACHE_NO_SIGN_REQUEST": "true"}]
     Guide("s3").assert_lists_errors(
         zc.fails("mount", "--cache-dir", cache, f"s3://{BUCKET}/runs", point, env=env | mistake).stderr
         for mistake in mistakes)
