@@ -8,6 +8,7 @@ import pathlib
 import re
 import shlex
 import shutil
+import stat
 import subprocess
 
 import pytest
@@ -15,7 +16,9 @@ from servers.s3 import free_port
 from support.guides import EMPTY_MNT_AND_CACHE, Guide, code_blocks
 from support.loop_disk import loop_disk  # noqa: F401
 from support.loopback import Nodes
+from support.machine import require
 from support.paths import ROOT
+from support.users import AS_USER, USER, open_place  # noqa: F401
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
 README = pathlib.Path(ROOT, "README.md").read_text()
@@ -99,6 +102,28 @@ def test_getting_started_works_as_pasted(paste, work, has_bucket):
     status, staged = code_blocks(Guide("getting-started").text, "text")
     rows = set(re.findall(r"^  \w+(?: \w+)?  ", status, re.M)) - {"  waited  ", "  prefetched  "}  # they follow timing
     assert len(rows) == 6 and [row for row in rows if row not in output] == [] and staged in output
+
+
+@pytest.mark.needs("root")
+def test_the_first_mounts_and_a_repeated_job_need_no_root(open_place, stores, new_bucket):  # noqa: F811
+    require("mtab")
+    store, home = stores.get("versitygw"), pathlib.Path(open_place.work)
+    bucket = new_bucket(store, {"imagenet/train/1.jpg": b"image"})
+    (home / "train.py").write_text(TRAIN)
+    os.mknod(home / "fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
+    (home / "fuse").chmod(0o666)  # as distributions have it
+    os.chown(home, USER, USER)
+    guide = [block for block in Guide("getting-started").blocks("commands")
+             if not block.startswith((*INSTALLATIONS, "mkdir -p ~/store"))]
+    mount, job = EXAMPLES[:2]
+    script = "trap 'zcache umount --all' EXIT\n" + "".join([*guide, mount, job, job])
+    script = re.sub(r"(\w+)=\.\.\.", r"\1=$\1", script).replace("my-bucket", bucket)
+    env = {**store.env(), "HOME": str(home), "PATH": f"{home}:/usr/bin", "ZCACHE_FREE_SPACE_RATIO": "0"}
+    result = run("unshare", "-m", "sh", "-c", 'mount --bind fuse /dev/fuse && exec "$@"', "sh", *AS_USER,
+                 "bash", "-ec", script, cwd=home, env=env)
+    assert result.returncode == 0, result.stdout
+    assert re.findall(r"fetched (\d+) B, already cached (\d+) B", result.stdout) == [("5", "0"), ("0", "5")]
+    assert store.client().get_object(Bucket=bucket, Key="runs/model")["Body"].read() == b"weights"
 
 
 @pytest.mark.needs("root")
