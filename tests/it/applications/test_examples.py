@@ -263,7 +263,8 @@ def test_a_served_model_answers_like_its_local_copy(zc, store, new_bucket, work,
 
 
 def python_blocks():
-    """Returns the guide's Python blocks, except those whose lines are all in one program that a test runs."""
+    """Returns the guide's Python blocks, except those whose lines are all in one program that a test runs, and
+    that of MosaicML Streaming, which test_shard_recipes.py runs."""
     programs = [path.read_text("utf-8")
                 for path in [*EXAMPLES.glob("*.py"), Path(ROOT, "tests/readers/bigdl_train.py")]]
 
@@ -272,7 +273,7 @@ def python_blocks():
 
     return [block for page in sorted(Path(ROOT, "docs/guide").glob("*.md"))
             for block in code_blocks(page.read_text("utf-8"), "python")
-            if not any(lines(block) <= lines(program) for program in programs)]
+            if "StreamingDataset" not in block and not any(lines(block) <= lines(program) for program in programs)]
 
 
 # Defines the names that the guide leaves to the reader's program.
