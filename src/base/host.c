@@ -8,7 +8,7 @@
 #include "base/host.h"
 
 #include "base/digest.h"
-#include "base/proc.h"
+#include "base/mountinfo.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -63,15 +63,12 @@ struct zc_fs zc_fs_describe(uint64_t magic, bool block_device, const char *type)
  * for virtiofs and for all FUSE file systems, so only mountinfo distinguishes them. */
 static bool host_mounted_type(dev_t dev, char *out, size_t n)
 {
-    zc_autofree char *all = zc_proc_text("/proc/self/mountinfo");
-    for (char *rest = all, *line; (line = strsep(&rest, "\n"));) {
-        unsigned major, minor;
-        char *end = strstr(line, " - ");
-        if (!end || sscanf(line, "%*s %*s %u:%u", &major, &minor) != 2 || major != major(dev) ||
-            minor != minor(dev))
+    zc_autofree char *all = zc_mountinfo_read();
+    struct zc_mountinfo m;
+    for (char *rest = all; zc_mountinfo_next(&rest, &m);) {
+        if (makedev(m.major, m.minor) != dev)
             continue;
-        end += 3;
-        snprintf(out, n, "%.*s", (int)strcspn(end, " "), end);
+        snprintf(out, n, "%s", m.fstype);
         return true;
     }
     return false;

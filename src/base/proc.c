@@ -1,15 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Readers for the kernel's files in /proc: text files, namespaces and the links of a process. */
+/* Readers for the kernel's files in /proc: text files, and the state, children, namespaces and
+ * links of a process. */
 #include "base/proc.h"
 
 #include "base/path.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+
+/* Fields of /proc/PID/stat, numbered as in proc_pid_stat(5). */
+enum stat_field {
+    STAT_STATE = 3,
+    STAT_FLAGS = 9,
+    STAT_CHILD_FAULTS = 11,
+    STAT_USER_TIME = 14,
+    STAT_SYSTEM_TIME = 15,
+    STAT_START_TIME = 22,
+    STAT_EXIT_CODE = 52,
+};
 
 char *zc_proc_text(const char *fmt, ...)
 {
@@ -40,6 +53,55 @@ uint64_t zc_proc_number(const char *path, const char *name)
             return strtoull(line + n + 1, NULL, 10);
     }
     return 0;
+}
+
+bool zc_proc_stat_pread(int fd, struct zc_proc_stat *out)
+{
+    char text[2048];
+    uint64_t fields[STAT_EXIT_CODE + 1] = {0};
+    ssize_t n = pread(fd, text, sizeof(text) - 1, 0);
+    text[ZC_MAX(n, (ssize_t)0)] = '\0';
+    *out = (struct zc_proc_stat){0};
+    /* The name is the only field that can contain a space or a parenthesis. */
+    const char *name = strchr(text, '('), *end = name ? strrchr(name, ')') : NULL;
+    if (!end || end[1] != ' ' || !end[2])
+        return false;
+    const char *space = end + 1;
+    for (int i = STAT_STATE + 1; i <= STAT_EXIT_CODE && (space = strchr(space + 1, ' ')); i++)
+        fields[i] = strtoull(space, NULL, 10);
+    *out = (struct zc_proc_stat){.state = end[2],
+                                 .flags = (unsigned)fields[STAT_FLAGS],
+                                 .child_faults = fields[STAT_CHILD_FAULTS],
+                                 .cpu_ticks = fields[STAT_USER_TIME] + fields[STAT_SYSTEM_TIME],
+                                 .start_ticks = fields[STAT_START_TIME],
+                                 .exit_status = (int)fields[STAT_EXIT_CODE]};
+    memcpy(out->name, name + 1, ZC_MIN((size_t)(end - name - 1), sizeof(out->name) - 1));
+    return true;
+}
+
+bool zc_proc_stat_read(struct zc_proc_stat *out, const char *fmt, ...)
+{
+    char path[64];
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(path, sizeof(path), fmt, ap);
+    va_end(ap);
+    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
+    *out = (struct zc_proc_stat){0};
+    return fd >= 0 && zc_proc_stat_pread(fd, out);
+}
+
+pid_t *zc_proc_children(pid_t parent)
+{
+    zc_autofree char *text =
+        parent ? zc_proc_text("/proc/%d/task/%d/children", (int)parent, (int)parent)
+               : zc_proc_text("/proc/thread-self/children");
+    /* Each child takes at least a digit and a space. */
+    pid_t *children = text ? calloc(strlen(text) / 2 + 2, sizeof(*children)) : NULL;
+    char *rest = text;
+    for (pid_t *child = children; child && (*child = (pid_t)strtol(rest, &rest, 10));)
+        child++;
+    return children;
 }
 
 bool zc_proc_has_signal(pid_t pid, const char *mask, int sig)
@@ -125,20 +187,9 @@ int zc_proc_program(char path[PATH_MAX])
 /* Returns the processor time of a thread in clock ticks, or 0 if it has another name. */
 static uint64_t proc_thread_ticks(pid_t thread, const char *name)
 {
-    zc_autofree char *text = zc_proc_text("/proc/self/task/%d/stat", (int)thread);
-    char *first = text ? strchr(text, '(') : NULL, *at = text ? strrchr(text, ')') : NULL;
-    if (!first || !at)
-        return 0;
-    *at = '\0';
-    if (strcmp(first + 1, name) != 0)
-        return 0;
-    /* utime and stime are the 12th and 13th fields after the name. */
-    for (int field = 0; at && field < 12; field++)
-        at = strchr(at + 1, ' ');
-    if (!at)
-        return 0;
-    uint64_t user = strtoull(at, &at, 10);
-    return user + strtoull(at, NULL, 10);
+    struct zc_proc_stat stat;
+    zc_proc_stat_read(&stat, "/proc/self/task/%d/stat", (int)thread);
+    return strcmp(stat.name, name) == 0 ? stat.cpu_ticks : 0;
 }
 
 double zc_proc_busiest_threads_s(const char *name, size_t n)

@@ -17,6 +17,26 @@ char *zc_proc_text(const char *fmt, ...) ZC_PRINTF(1, 2);
  * line. */
 uint64_t zc_proc_number(const char *path, const char *name);
 
+/* The fields of /proc/PID/stat that are in use. A field that the kernel lacks is 0. */
+struct zc_proc_stat {
+    char name[64];         /* may contain any character */
+    char state;            /* as in proc_pid_stat(5), such as 'S' for sleeping */
+    unsigned flags;        /* the kernel's PF_* bits */
+    uint64_t child_faults; /* minor faults of the children that the process has reaped */
+    uint64_t cpu_ticks;    /* user and system time, in clock ticks */
+    uint64_t start_ticks;  /* since the boot */
+    int exit_status;       /* as from wait(2); 0 if the caller may not trace the process */
+};
+/* Reads the stat file of a process or thread from its start. Does not allocate memory. Returns
+ * false, with *out zeroed, if the file is unreadable or malformed. */
+bool zc_proc_stat_pread(int fd, struct zc_proc_stat *out);
+/* The same for the file whose path is given by the format string. */
+bool zc_proc_stat_read(struct zc_proc_stat *out, const char *fmt, ...) ZC_PRINTF(2, 3);
+
+/* Returns the children of a process's main thread, in an array that ends with 0 and that the caller
+ * frees. Returns NULL if there are none. A `parent` of 0 stands for the calling thread. */
+pid_t *zc_proc_children(pid_t parent);
+
 /* Returns true if a signal mask of /proc/PID/status, such as "SigIgn", contains the signal. */
 bool zc_proc_has_signal(pid_t pid, const char *mask, int sig);
 

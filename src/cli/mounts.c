@@ -27,9 +27,9 @@ const char *const zc_mount_states[] = {
  * `podman pause`). */
 static bool pid_is_frozen(pid_t pid)
 {
-    zc_autofree char *stat = zc_proc_text("/proc/%d/stat", (int)pid);
-    const char *end = stat ? strrchr(stat, ')') : NULL; /* the process name may contain ')' */
-    if (end && (strncmp(end, ") T", 3) == 0 || strncmp(end, ") t", 3) == 0))
+    struct zc_proc_stat stat;
+    zc_proc_stat_read(&stat, "/proc/%d/stat", (int)pid);
+    if (stat.state == 'T' || stat.state == 't')
         return true;
     zc_autofree char *groups = zc_proc_text("/proc/%d/cgroup", (int)pid);
     char *group = groups ? strstr(groups, "0::/") : NULL;

@@ -28,10 +28,9 @@ static void ranks_add_tree(struct run_pids *ranks, pid_t pid)
 {
     if (zc_proc_has_signal(pid, "SigCgt", SIGTERM))
         run_pids_add(ranks, pid);
-    zc_autofree char *children = zc_proc_text("/proc/%d/task/%d/children", (int)pid, (int)pid);
-    char *rest = children;
-    for (pid_t child; rest && (child = (pid_t)strtol(rest, &rest, 10));)
-        ranks_add_tree(ranks, child);
+    zc_autofree pid_t *children = zc_proc_children(pid);
+    for (const pid_t *child = children; child && *child; child++)
+        ranks_add_tree(ranks, *child);
 }
 
 void run_helpers_record(struct run_helpers *h, pid_t command)

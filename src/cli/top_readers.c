@@ -15,18 +15,6 @@
 #include <string.h>
 
 #define READERS_INSPECTED 64 /* in each sample, because a process may have many descriptors */
-/* Fields of /proc/PID/stat, numbered as in proc(5). */
-#define STAT_COMMAND 2
-#define STAT_CHILD_FAULTS 11
-#define STAT_START_TIME 22
-
-static json_int_t stat_field(const char *command_end, int number)
-{
-    const char *at = command_end;
-    for (int i = STAT_COMMAND; at && i < number; i++)
-        at = strchr(at + 1, ' ');
-    return at ? strtoll(at, NULL, 10) : 0;
-}
 
 static void process_compare(json_t *process, const json_t *before, double seconds)
 {
@@ -45,16 +33,14 @@ static void process_sample(json_t *sample, pid_t pid, const json_t *before, doub
     zc_autofree char *io = zc_proc_text("/proc/%d/io", (int)pid);
     const char *line = io ? strstr(io, counter) : NULL;
     json_int_t bytes = line ? strtoll(line + strlen(counter), NULL, 10) : 0;
-    zc_autofree char *stat = bytes ? zc_proc_text("/proc/%d/stat", (int)pid) : NULL;
-    char *command = stat ? strchr(stat, '(') : NULL, *end = stat ? strrchr(stat, ')') : NULL;
-    if (!command || !end)
+    struct zc_proc_stat stat;
+    if (!bytes || !zc_proc_stat_read(&stat, "/proc/%d/stat", (int)pid))
         return;
-    *end = '\0';
     char key[48]; /* the start time tells a process from an earlier one with its ID */
-    snprintf(key, sizeof(key), "%d %lld", (int)pid, stat_field(end, STAT_START_TIME));
+    snprintf(key, sizeof(key), "%d %llu", (int)pid, (unsigned long long)stat.start_ticks);
     json_t *process =
-        json_pack("{s:i s:o s:I s:I}", "pid", (int)pid, "command", zc_json_string(command + 1),
-                  "bytes", bytes, "child_faults", stat_field(end, STAT_CHILD_FAULTS));
+        json_pack("{s:i s:o s:I s:I}", "pid", (int)pid, "command", zc_json_string(stat.name),
+                  "bytes", bytes, "child_faults", (json_int_t)stat.child_faults);
     if (before)
         process_compare(process, json_object_get(before, key), seconds);
     json_object_set_new(sample, key, process);

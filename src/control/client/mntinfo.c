@@ -1,40 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * A line of mountinfo, as proc(5) has it:
- *     36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root rw,errors=continue
- * Fields are parted by single spaces; a blank, tab, newline or backslash in one is written as three
- * octal digits.
- */
 #include "control/client/mntinfo.h"
 
+#include "base/mountinfo.h"
 #include "base/path.h"
-#include "base/proc.h"
 #include "base/text.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/sysmacros.h>
-
-/* The next field, its octal escapes undone in place; NULL at the end of the line. */
-static char *mnt_field(char **line)
-{
-    char *s = *line && **line ? strsep(line, " ") : NULL;
-    if (!s)
-        return NULL;
-    char *w = s;
-    for (char *r = s; *r;) {
-        if (r[0] == '\\' && r[1] >= '0' && r[1] <= '3' && r[2] >= '0' && r[2] <= '7' &&
-            r[3] >= '0' && r[3] <= '7') {
-            *w++ = (char)((r[1] - '0') * 64 + (r[2] - '0') * 8 + (r[3] - '0'));
-            r += 4;
-        } else {
-            *w++ = *r++;
-        }
-    }
-    *w = 0;
-    return s;
-}
 
 static uid_t mnt_user(const char *options)
 {
@@ -62,33 +36,21 @@ static void mnt_translate_view(struct zc_mnt *m)
     m->ours = true;
 }
 
-/* False: the line cannot be understood. */
-static bool mnt_line(char *line, struct zc_mnt *m)
+static void mnt_line(const struct zc_mountinfo *line, struct zc_mnt *m)
 {
-    char *id = mnt_field(&line), *parent = mnt_field(&line), *dev = mnt_field(&line);
-    char *root = mnt_field(&line), *point = mnt_field(&line), *options = mnt_field(&line);
-    if (!id || !parent || !dev || !root || !point || !options || point[0] != '/')
-        return false;
-    char *f;
-    while ((f = mnt_field(&line)) && strcmp(f, "-") != 0)
-        ;
-    char *type = mnt_field(&line), *source = mnt_field(&line), *super = mnt_field(&line);
-    if (!f || !type)
-        return false;
-    *m = (struct zc_mnt){.id = strtoull(id, NULL, 10),
-                         .parent = strtoull(parent, NULL, 10),
-                         .root = root,
-                         .point = point,
-                         .fstype = type,
-                         .source = source ? source : "",
-                         .shared = super && strstr(super, "allow_other"),
-                         .uid = super ? mnt_user(super) : 0};
-    m->ours = strcmp(type, ZC_FSTYPE) == 0 ||
-              (strcmp(type, "overlay") == 0 && super && strstr(super, "/" ZC_VIEW_DIR));
-    if (sscanf(dev, "%u:%u", &m->major, &m->minor) != 2)
-        return false;
+    *m = (struct zc_mnt){.id = line->id,
+                         .parent = line->parent,
+                         .major = line->major,
+                         .minor = line->minor,
+                         .root = line->root,
+                         .point = line->point,
+                         .fstype = line->fstype,
+                         .source = line->source,
+                         .shared = strstr(line->options, "allow_other"),
+                         .uid = mnt_user(line->options)};
+    m->ours = strcmp(m->fstype, ZC_FSTYPE) == 0 ||
+              (strcmp(m->fstype, "overlay") == 0 && strstr(line->options, "/" ZC_VIEW_DIR));
     mnt_translate_view(m);
-    return true;
 }
 
 int zc_mnts_parse(const char *text, struct zc_mnts *out)
@@ -101,14 +63,15 @@ int zc_mnts_parse(const char *text, struct zc_mnts *out)
         zc_mnts_free(out);
         return -ENOMEM;
     }
-    for (char *rest = out->text, *line; (line = strsep(&rest, "\n"));)
-        out->n += mnt_line(line, &out->m[out->n]);
+    struct zc_mountinfo line;
+    for (char *rest = out->text; zc_mountinfo_next(&rest, &line);)
+        mnt_line(&line, &out->m[out->n++]);
     return 0;
 }
 
 int zc_mnts_read(struct zc_mnts *out, struct zc_error *err)
 {
-    zc_autofree char *text = zc_proc_text("/proc/self/mountinfo");
+    zc_autofree char *text = zc_mountinfo_read();
     int r = text ? zc_mnts_parse(text, out) : -errno;
     return r < 0 ? zc_error_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r)) : 0;
 }

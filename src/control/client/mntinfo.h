@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A parser for /proc/self/mountinfo, which identifies zcache mounts and finds the mount that
+/* The mount table in memory, which identifies zcache mounts and finds the mount that
  * contains a path. */
 #ifndef ZC_CLIENT_MNTINFO_H
 #define ZC_CLIENT_MNTINFO_H

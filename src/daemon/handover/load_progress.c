@@ -4,22 +4,15 @@
 
 #include "base/proc.h"
 
-#include <stdio.h>
-#include <string.h>
-
 #define SAMPLE_NS (500 * ZC_NS_PER_MS)
 #define BUDGET_NS_PER_FILE 50000 /* covers a rebuild of the index and a stat of each file */
 
 /* Other threads do not count, because their timers keep running while the main thread is stuck. */
 static int64_t main_thread_cpu_ns(pid_t pid)
 {
-    zc_autofree char *stat = zc_proc_text("/proc/%d/task/%d/stat", (int)pid, (int)pid);
-    const char *fields = stat ? strrchr(stat, ')') : NULL;
-    long long user, system;
-    if (!fields || sscanf(fields, ") %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %lld %lld", &user,
-                          &system) != 2)
-        return 0;
-    return (user + system) * (ZC_NS_PER_S / sysconf(_SC_CLK_TCK));
+    struct zc_proc_stat stat;
+    zc_proc_stat_read(&stat, "/proc/%d/task/%d/stat", (int)pid, (int)pid);
+    return (int64_t)stat.cpu_ticks * (ZC_NS_PER_S / sysconf(_SC_CLK_TCK));
 }
 
 void zc_load_progress_begin(struct zc_load_progress *p, int64_t base_ns, uint64_t files)

@@ -8,6 +8,8 @@
  */
 #include "fs/file/internal.h"
 
+#include "base/proc.h"
+
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -246,22 +248,12 @@ enum process_state process_state_after(int status)
 
 enum process_state process_state_of(pid_t thread)
 {
-    char path[40], text[1024];
-    snprintf(path, sizeof(path), "/proc/%d/stat", thread);
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t n = fd < 0 ? -1 : read(fd, text, sizeof(text) - 1);
-    text[ZC_MAX(n, 0)] = '\0';
-    /* The flags are the seventh field after the command name, which may contain any character.
-       The exit code is the last field. */
-    const char *flags = strrchr(text, ')');
-    for (int i = 0; flags && i < 7; i++)
-        flags = strchr(flags + 1, ' ');
-    if (!flags)
+    struct zc_proc_stat stat;
+    if (!zc_proc_stat_read(&stat, "/proc/%d/stat", thread))
         return PROCESS_HIDDEN;
-    if (!(strtoul(flags, NULL, 10) & PROCESS_EXITING_FLAG))
+    if (!(stat.flags & PROCESS_EXITING_FLAG))
         return PROCESS_RUNNING;
-    int status = (int)strtol(strrchr(flags, ' '), NULL, 10);
-    if (status)
-        return process_state_after(status);
+    if (stat.exit_status)
+        return process_state_after(stat.exit_status);
     return process_is_traceable(thread) ? PROCESS_EXITING : PROCESS_HIDDEN;
 }

@@ -8,6 +8,8 @@
  */
 #include "fs/fuse/readers.h"
 
+#include "base/proc.h"
+
 #include <fcntl.h>
 #include <string.h>
 
@@ -42,11 +44,8 @@ struct fuse_reader *fuse_readers_join(struct fuse_readers *all)
 /* Returns the thread's state as in proc_pid_stat(5), or 0 if it is unknown. */
 static int reader_state(const struct fuse_reader *r)
 {
-    char stat[64] = "";
-    if (pread(r->stat_fd, stat, sizeof(stat) - 1, 0) <= 0)
-        return 0;
-    const char *name_end = strrchr(stat, ')');
-    return name_end && name_end[1] ? name_end[2] : 0;
+    struct zc_proc_stat stat;
+    return zc_proc_stat_pread(r->stat_fd, &stat) ? stat.state : 0;
 }
 
 static void reader_await(const struct fuse_reader *r, int64_t since_ns)
