@@ -3,6 +3,7 @@
 
 #include "base/plural.h"
 #include "base/redact.h"
+#include "base/text.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -216,10 +217,7 @@ static void log_line(enum zc_log_level level, const char *fmt, va_list ap)
     }
     n = strlen(line);
     /* A newline in a name or a server's words must not forge a line of its own. */
-    for (size_t i = 0; i < n; i++) {
-        if ((unsigned char)line[i] < 0x20)
-            line[i] = ' ';
-    }
+    zc_text_one_line(line);
     line[n++] = '\n';
     ssize_t w = write(log_fd, line, n);
     (void)w;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Text helpers: expansion of environment variables, removal of quotes, and formatting. */
+/* Text helpers: expansion of environment variables, removal of quotes, formatting, and escaping for
+ * terminals and shells. */
 #include "base/text.h"
 
 #include "base/buf.h"
@@ -64,16 +65,72 @@ char *zc_text_format(const char *fmt, ...)
     return n < 0 ? NULL : text;
 }
 
+/* ------------------------------------------------------------------ terminals and shells */
+
+size_t zc_text_control_length(const char *s)
+{
+    const unsigned char *u = (const unsigned char *)s;
+    if (u[0] < 0x20 || u[0] == 0x7f)
+        return u[0] != '\0';
+    return u[0] == 0xc2 && u[1] >= 0x80 && u[1] <= 0x9f ? 2 : 0;
+}
+
+void zc_text_one_line(char *s)
+{
+    for (; *s; s++)
+        memset(s, ' ', zc_text_control_length(s));
+}
+
+/* Appends text with its control characters as \xNN, and a backslash before those in `quoted`. */
+static void text_add_escaped(struct zc_buf *out, const char *s, const char *quoted)
+{
+    while (*s) {
+        size_t n = zc_text_control_length(s);
+        if (n == 0 && strchr(quoted, *s))
+            zc_buf_addc(out, '\\');
+        if (n == 0)
+            zc_buf_addc(out, *s++);
+        for (; n > 0; n--)
+            zc_buf_addf(out, "\\x%02x", (unsigned char)*s++);
+    }
+}
+
+void zc_text_add_escaped(struct zc_buf *out, const char *s)
+{
+    text_add_escaped(out, s, "");
+}
+
 void zc_text_add_shell_word(struct zc_buf *out, const char *s)
 {
     static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
-                                "/.:_-=,@%+[]";
-    if (!s[strspn(s, plain)]) {
+                                "/.:_-=,@%+";
+    const char *control = s;
+    while (*control && zc_text_control_length(control) == 0)
+        control++;
+    if (*s && !s[strspn(s, plain)]) {
         zc_buf_adds(out, s);
-        return;
+    } else if (*control) {
+        zc_buf_adds(out, "$'");
+        text_add_escaped(out, s, "\\'");
+        zc_buf_addc(out, '\'');
+    } else {
+        zc_buf_addc(out, '\'');
+        for (; *s; s++)
+            zc_buf_adds(out, *s == '\'' ? "'\\''" : (char[]){*s, 0});
+        zc_buf_addc(out, '\'');
     }
-    zc_buf_addc(out, '\'');
-    for (; *s; s++)
-        zc_buf_adds(out, *s == '\'' ? "'\\''" : (char[]){*s, 0});
-    zc_buf_addc(out, '\'');
+}
+
+void zc_text_print_escaped(FILE *to, const char *s)
+{
+    zc_autobuf struct zc_buf out = {0};
+    zc_text_add_escaped(&out, s);
+    fputs(out.p ? out.p : "", to);
+}
+
+void zc_text_print_shell_word(FILE *to, const char *s)
+{
+    zc_autobuf struct zc_buf out = {0};
+    zc_text_add_shell_word(&out, s);
+    fputs(out.p ? out.p : "", to);
 }

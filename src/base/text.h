@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Text helpers that tolerate what editors and shells put into files: byte order marks, any line
- * ending, stray whitespace and quotes. */
+ * ending, stray whitespace and quotes. Others make text safe for a terminal or a shell. */
 #ifndef ZC_TEXT_H
 #define ZC_TEXT_H
 
 #include "base/base.h"
+#include <stdio.h>
 #include <string.h>
 
 #define ZC_TEXT_UTF16 SIZE_MAX
@@ -79,8 +80,20 @@ static inline void zc_text_trim(const char **s, size_t *n)
  * removed too. */
 void zc_text_unquote(const char **s, size_t *n);
 
+/* Returns the length of the control character at the start of `s`, or 0 if there is none. Such a
+ * character could forge a line or command a terminal. U+0080 to U+009F take two bytes. */
+size_t zc_text_control_length(const char *s);
+/* Replaces control characters with spaces, for prose such as a log line or a server's message. */
+void zc_text_one_line(char *s);
+
 struct zc_buf;
-/* Appends a word, quoted for a shell if necessary. */
+/* Appends text with its control characters as \xNN, for a name that the user must recognize. */
+void zc_text_add_escaped(struct zc_buf *out, const char *s);
+/* Appends a word so that a shell reads it back unchanged. A word with control characters takes the
+ * form $'...', which needs bash, zsh or ksh. */
 void zc_text_add_shell_word(struct zc_buf *out, const char *s);
+/* The same two for a stream. */
+void zc_text_print_escaped(FILE *to, const char *s);
+void zc_text_print_shell_word(FILE *to, const char *s);
 
 #endif

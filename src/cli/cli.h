@@ -129,8 +129,13 @@ int zc_cli_variables(struct zc_plan *p, char *const *words, size_t n, unsigned w
  * variables. */
 void zc_cli_explain(const struct zc_plan *p, struct zc_error *err);
 
-/* Prints "zcache: MESSAGE" to stderr and returns `status`. */
+/* Prints "zcache: MESSAGE" to stderr and returns `status`. It escapes all control characters but
+ * newlines. */
 int zc_cli_fail(int status, const char *fmt, ...) ZC_PRINTF(2, 3);
+/* The same, but escapes newlines too, for a message with names that other users may have chosen. */
+int zc_cli_fail_line(int status, const char *fmt, ...) ZC_PRINTF(2, 3);
+/* Prints such a line that reports no failure. */
+void zc_cli_note(const char *fmt, ...) ZC_PRINTF(1, 2);
 /* Stores the message for a usage error in c->err and returns ZC_EXIT_USAGE. */
 int zc_cli_usage(struct zc_cli *c, const char *fmt, ...) ZC_PRINTF(2, 3);
 /* Installs handlers for SIGINT and SIGTERM that set the returned flag. A second signal of the same

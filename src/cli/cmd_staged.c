@@ -9,6 +9,7 @@
 
 #include "base/json.h"
 #include "base/plural.h"
+#include "base/text.h"
 #include "base/units.h"
 #include <zcache/control.h>
 
@@ -64,13 +65,13 @@ static void staged_print_replaced(const json_t *file, const json_t *replaced)
     char old[24], new[24];
     const char *error = zc_json_text(file, "error");
     fputs("zcache: overwrote '", stderr);
-    unsent_print_text(stderr, zc_json_text(file, "path"));
+    zc_text_print_escaped(stderr, zc_json_text(file, "path"));
     fprintf(stderr, "' in the store (%s, saved %.0f s ago) with %s%s",
             zc_format_size(zc_json_count(replaced, "size"), old, sizeof(old)),
             zc_json_real(replaced, "age_s"),
             zc_format_size(zc_json_count(file, "size"), new, sizeof(new)),
             *error ? " from the quarantine: " : "");
-    unsent_print_text(stderr, error);
+    zc_text_print_escaped(stderr, error);
     fputc('\n', stderr);
 }
 
@@ -171,7 +172,7 @@ static bool directory_wants(const struct directory_job *job, const json_t *file)
 static void directory_print_discard(const json_t *file)
 {
     fputs("zcache: '", stderr);
-    unsent_print_text(stderr, zc_json_text(file, "path"));
+    zc_text_print_escaped(stderr, zc_json_text(file, "path"));
     fputs("' was discarded, because some of its parts were only in an unfinished upload\n", stderr);
 }
 

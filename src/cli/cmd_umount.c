@@ -76,8 +76,8 @@ static bool umount_report_holders(const char *point, pid_t daemon)
     size_t n = zc_holders(point, daemon, UMOUNT_HOLDERS, &b);
     if (n == 0)
         return false;
-    zc_cli_fail(0, "'%s' is in use by %zu process%s; --force unmounts it anyway", point, n,
-                n == 1 ? "" : "es");
+    zc_cli_fail_line(0, "'%s' is in use by %zu process%s; --force unmounts it anyway", point, n,
+                     n == 1 ? "" : "es");
     fputs(b.p, stderr);
     if (n > UMOUNT_HOLDERS)
         fprintf(stderr, "  and %zu more\n", n - UMOUNT_HOLDERS);
@@ -123,10 +123,9 @@ static bool umount_explain_wait(const struct umount_job *j)
 {
     if (j->server || j->drains || zc_cache_is_shutting_down(j->pid))
         return false;
-    fprintf(stderr,
-            "zcache: '%s' is unmounted; waiting for its daemon, which runs while the kernel uses "
-            "the file system: unmount any overlay or other mount that is based on it\n",
-            j->point);
+    zc_cli_note("'%s' is unmounted; waiting for its daemon, which runs while the kernel uses "
+                "the file system: unmount any overlay or other mount that is based on it",
+                j->point);
     return true;
 }
 
@@ -190,14 +189,14 @@ static int umount_drain(const char *point, pid_t pid, int pidfd, const struct zc
     if (!c->force && umount_report_holders(point, pid))
         return ZC_EXIT_FAIL;
     if (pidfd < 0 || umount_signal(pidfd, seconds) < 0)
-        return zc_cli_fail(ZC_EXIT_FAIL,
-                           "cannot signal the daemon of '%s' to drain (%s): unmount without "
-                           "--drain, or where the daemon runs",
-                           point,
-                           pidfd < 0 ? "its process is not visible in this PID namespace"
-                                     : strerror(errno));
+        return zc_cli_fail_line(ZC_EXIT_FAIL,
+                                "cannot signal the daemon of '%s' to drain (%s): unmount without "
+                                "--drain, or where the daemon runs",
+                                point,
+                                pidfd < 0 ? "its process is not visible in this PID namespace"
+                                          : strerror(errno));
     if (!zc_pidfd_wait(pidfd, UMOUNT_SILENCE_NS))
-        fprintf(stderr, "zcache: '%s': draining this node's data to the other nodes\n", point);
+        zc_cli_note("'%s': draining this node's data to the other nodes", point);
     return ZC_EXIT_OK;
 }
 
@@ -218,10 +217,9 @@ static void umount_kill(const char *point, pid_t pid, int pidfd)
 {
     if (pidfd < 0 || zc_pidfd_signal(pidfd, SIGKILL, NULL) < 0)
         return;
-    fprintf(stderr,
-            "zcache: '%s': the daemon (process %d) did not answer and was killed; the next mount "
-            "with this cache resumes its uploads\n",
-            point, (int)pid);
+    zc_cli_note("'%s': the daemon (process %d) did not answer and was killed; the next mount "
+                "with this cache resumes its uploads",
+                point, (int)pid);
 }
 
 /* While another daemon takes the mount over, it is busy. Waits for that; true: another one has it. */
@@ -266,11 +264,12 @@ static int umount_ended(const struct umount_job *j)
     size_t n = left.n ? unsent_count_files(left.dirs[0].files) : 0;
     if (n == 0)
         return ZC_EXIT_OK;
-    return zc_cli_fail(ZC_EXIT_FAIL,
-                       "'%s' is unmounted, but the store does not have %zu file%s that "
-                       "applications wrote; 'zcache cache list --cache-dir %s' shows the staged "
-                       "files",
-                       j->point, n, n == 1 ? "" : "s", cache_dir);
+    return zc_cli_fail_line(
+        ZC_EXIT_FAIL,
+        "'%s' is unmounted, but the store does not have %zu file%s that "
+        "applications wrote; 'zcache cache list --cache-dir %s' shows the staged "
+        "files",
+        j->point, n, n == 1 ? "" : "s", cache_dir);
 }
 
 /* Adds the unmounted instances in the mount's cache directory to `all`. If the daemon has not named
@@ -364,10 +363,11 @@ static int umount_hidden(const struct umount_job *j)
     zc_autobuf struct zc_buf holders = {0};
     if (zc_holders_mounted(j->major, j->minor, 1, &holders) > 0)
         return ZC_EXIT_OK;
-    return zc_cli_fail(ZC_EXIT_FAIL,
-                       "'%s' is unmounted, but its daemon is not visible in this PID namespace, "
-                       "and may still be uploading: unmount in the container where it runs",
-                       j->point);
+    return zc_cli_fail_line(
+        ZC_EXIT_FAIL,
+        "'%s' is unmounted, but its daemon is not visible in this PID namespace, "
+        "and may still be uploading: unmount in the container where it runs",
+        j->point);
 }
 
 /* Is the mount still where the daemon has made it? Then it was only bound to the other place, and its
@@ -426,13 +426,13 @@ static int umount_attempt(const char *path, const struct zc_cli *c, struct umoun
     *j = (struct umount_job){.pidfd = -1};
     int r = umount_find(path, j, &err);
     if (r < 0) /* The kernel unmounts a mount and its copies in shared folders together. */
-        return r == -EINVAL && c->all ? ZC_EXIT_OK : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
+        return r == -EINVAL && c->all ? ZC_EXIT_OK : zc_cli_fail_line(ZC_EXIT_FAIL, "%s", err.text);
     bool asks = j->sock && j->pid != 0 && !c->lazy, silent = asks && !umount_answers(j->sock, c);
     bool hides = !c->lazy && !c->force && umount_hides(j);
     if (silent && !c->force)
-        return zc_cli_fail(ZC_EXIT_FAIL,
-                           "'%s': the daemon (process %d) does not answer; --force ends it",
-                           j->point, (int)j->pid);
+        return zc_cli_fail_line(ZC_EXIT_FAIL,
+                                "'%s': the daemon (process %d) does not answer; --force ends it",
+                                j->point, (int)j->pid);
     if (asks && !silent)
         j->status = zc_client_json(j->sock, ZCACHE_CONTROL_STATUS, NULL, NULL);
     zc_exit_note_take(j->sock, NULL); /* of an earlier daemon */
@@ -444,7 +444,7 @@ static int umount_attempt(const char *path, const struct zc_cli *c, struct umoun
         return umount_attempt(path, c, j);
     }
     if (r != 0)
-        return r > 0 || r == -EBUSY ? r : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
+        return r > 0 || r == -EBUSY ? r : zc_cli_fail_line(ZC_EXIT_FAIL, "%s", err.text);
     if (c->lazy || (!j->drains && umount_remains(j)))
         return ZC_EXIT_OK;
     if (asks && !silent && !j->drains && !j->server)
@@ -464,23 +464,26 @@ static int umount_busy(const struct umount_job *j, const struct zc_cli *c)
 {
     if (c->read_only_if_busy &&
         mount(NULL, j->point, NULL, MS_REMOUNT | MS_RDONLY | MS_NOSUID | MS_NODEV, NULL) == 0)
-        return zc_cli_fail(ZC_EXIT_OK, "'%s' is in use, and was remounted read-only", j->point);
+        return zc_cli_fail_line(ZC_EXIT_OK, "'%s' is in use, and was remounted read-only",
+                                j->point);
     if (umount_report_holders(j->point, j->pid))
         return ZC_EXIT_FAIL;
     char found[PATH_MAX];
     if (zc_proc_uses(getpid(), j->point, found))
-        return zc_cli_fail(ZC_EXIT_FAIL,
-                           "'%s' is in use by this command itself, which has %s open: redirect its "
-                           "input and output elsewhere, or use --force",
-                           j->point, found);
+        return zc_cli_fail_line(
+            ZC_EXIT_FAIL,
+            "'%s' is in use by this command itself, which has %s open: redirect its "
+            "input and output elsewhere, or use --force",
+            j->point, found);
     if (umount_daemon_holds(j))
-        return zc_cli_fail(ZC_EXIT_FAIL,
-                           "'%s' is in use by its daemon (process %d); try again, or use --force",
-                           j->point, (int)j->pid);
-    return zc_cli_fail(ZC_EXIT_FAIL,
-                       "'%s' is in use by a process that is not visible here, or contains another "
-                       "mount; --force unmounts it anyway",
-                       j->point);
+        return zc_cli_fail_line(
+            ZC_EXIT_FAIL, "'%s' is in use by its daemon (process %d); try again, or use --force",
+            j->point, (int)j->pid);
+    return zc_cli_fail_line(
+        ZC_EXIT_FAIL,
+        "'%s' is in use by a process that is not visible here, or contains another "
+        "mount; --force unmounts it anyway",
+        j->point);
 }
 
 /* Unmounts, and retries while the mount is busy although no application is seen to use it. The
@@ -511,7 +514,7 @@ static int umount_report_note(const struct umount_job *j)
     struct zc_error note;
     if (zc_exit_note_take(j->sock, &note) == 0)
         return ZC_EXIT_OK;
-    return zc_cli_fail(ZC_EXIT_FAIL, "'%s' is unmounted, but %s", j->point, note.text);
+    return zc_cli_fail_line(ZC_EXIT_FAIL, "'%s' is unmounted, but %s", j->point, note.text);
 }
 
 /* Returns the exit status. */
@@ -520,8 +523,7 @@ static int umount_end(const struct umount_job *j, const struct zc_cli *c)
     zc_autobuf struct zc_buf holders = {0};
     enum umount_end end = umount_wait(j, c, &holders);
     if (end == UMOUNT_REMOVING)
-        fprintf(stderr, "zcache: '%s' is unmounted; its cache is being removed in the background\n",
-                j->point);
+        zc_cli_note("'%s' is unmounted; its cache is being removed in the background", j->point);
     if (end == UMOUNT_ENDED || end == UMOUNT_REMOVING) {
         int noted = umount_report_note(j), ended = umount_ended(j);
         return ZC_MAX(noted, ended);
@@ -530,12 +532,13 @@ static int umount_end(const struct umount_job *j, const struct zc_cli *c)
     if (j->pid > 0)
         snprintf(who, sizeof(who), " (process %d)", (int)j->pid);
     if (end == UMOUNT_LATE)
-        return zc_cli_fail(ZC_EXIT_FAIL, "'%s' is unmounted, but its daemon%s has not exited yet",
-                           j->point, who);
-    zc_cli_fail(0,
-                "'%s' is unmounted, but its daemon%s still serves the same mount in containers or "
-                "at other paths:",
-                j->point, who);
+        return zc_cli_fail_line(
+            ZC_EXIT_FAIL, "'%s' is unmounted, but its daemon%s has not exited yet", j->point, who);
+    zc_cli_fail_line(
+        0,
+        "'%s' is unmounted, but its daemon%s still serves the same mount in containers or "
+        "at other paths:",
+        j->point, who);
     fputs(holders.p, stderr);
     return ZC_EXIT_FAIL;
 }
@@ -571,13 +574,15 @@ static int umount_run(char *const *paths, size_t n, const struct zc_cli *c)
         zc_autofree char *path =
             relative ? zc_text_format("%s/%s", cwd, paths[i]) : strdup(paths[i]);
         jobs[i] = (struct umount_job){.pidfd = -1};
-        jobs[i].exit =
-            path ? umount_begin(path, c, &jobs[i]) : zc_cli_fail(ZC_EXIT_FAIL, "out of memory");
+        jobs[i].exit = path ? umount_begin(path, c, &jobs[i])
+                            : zc_cli_fail_line(ZC_EXIT_FAIL, "out of memory");
     }
     for (size_t i = 0; i < n; i++) {
         int one = jobs[i].since_ns ? umount_end(&jobs[i], c) : jobs[i].exit;
-        if (one == ZC_EXIT_OK && c->all)
-            printf("%s: %s\n", paths[i], jobs[i].server ? "stopped" : "unmounted");
+        if (one == ZC_EXIT_OK && c->all) {
+            zc_text_print_escaped(stdout, paths[i]);
+            puts(jobs[i].server ? ": stopped" : ": unmounted");
+        }
         fflush(stdout);
         status = ZC_MAX(status, one);
     }
@@ -620,7 +625,8 @@ static int umount_all(struct zc_cli *c)
         else if (zc_mnt_is_ours(zc_mnts_at(&mnts, m->point)))
             points[n++] = m->point;
         else
-            status = zc_cli_fail(ZC_EXIT_FAIL,
+            status =
+                zc_cli_fail_line(ZC_EXIT_FAIL,
                                  "a mount of zcache at '%s' is hidden by another mount: unmount "
                                  "that one first",
                                  m->point);

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "base/redact.h"
+#include "base/text.h"
 #include "control/client/client.h"
 #include "control/client/target.h"
 
@@ -16,19 +17,53 @@
 #include <string.h>
 #include <sys/stat.h>
 
-int zc_cli_fail(int status, const char *fmt, ...)
+static const char *cli_error_prefix(void)
+{
+    return zc_log_is_journal() ? "<3>zcache: " : "zcache: "; /* <3>: error priority */
+}
+
+/* Prints a message without its secrets, and escapes the control characters that are not in
+ * `line_ends`. */
+ZC_PRINTF(3, 0)
+static void cli_print(const char *prefix, const char *line_ends, const char *fmt, va_list ap)
 {
     zc_autofree char *text = NULL;
-    va_list ap;
-    va_start(ap, fmt);
+    zc_autobuf struct zc_buf out = {0};
     if (vasprintf(&text, fmt, ap) < 0)
         text = NULL;
     else
         zc_redact_text(text);
+    for (char *rest = text, *line; (line = strsep(&rest, line_ends));) {
+        zc_text_add_escaped(&out, line);
+        zc_buf_addc(&out, '\n');
+    }
+    fprintf(stderr, "%s%s", prefix, text && !out.failed ? out.p : "out of memory\n");
+}
+
+int zc_cli_fail(int status, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    cli_print(cli_error_prefix(), "\n", fmt, ap);
     va_end(ap);
-    fputs(zc_log_is_journal() ? "<3>zcache: " : "zcache: ", stderr); /* <3>: error priority */
-    fprintf(stderr, "%s\n", text ? text : "out of memory");
     return status;
+}
+
+int zc_cli_fail_line(int status, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    cli_print(cli_error_prefix(), "", fmt, ap);
+    va_end(ap);
+    return status;
+}
+
+void zc_cli_note(const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    cli_print("zcache: ", "", fmt, ap);
+    va_end(ap);
 }
 
 int zc_cli_usage(struct zc_cli *c, const char *fmt, ...)

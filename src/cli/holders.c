@@ -2,6 +2,7 @@
 #include "cli/holders.h"
 
 #include "base/proc.h"
+#include "base/text.h"
 #include "control/client/job.h"
 #include "control/client/mntinfo.h"
 
@@ -23,13 +24,17 @@ static bool holder_maps(pid_t pid, const char *point, char found[PATH_MAX])
 
 static void holder_add(struct zc_buf *out, pid_t pid, const char *path)
 {
-    zc_autofree char *comm = zc_proc_text("/proc/%d/comm", (int)pid);
-    const char *name = comm ? comm : "?";
+    struct zc_proc_stat stat;
     zc_autofree char *job = zc_job_command(pid);
-    if (job)
+    if (job) {
         zc_buf_addf(out, "  %d (zcache run): the job '%s'\n", (int)pid, job);
-    else
-        zc_buf_addf(out, "  %d (%.*s): %s\n", (int)pid, (int)strcspn(name, "\n"), name, path);
+        return;
+    }
+    zc_buf_addf(out, "  %d (", (int)pid);
+    zc_text_add_escaped(out, zc_proc_stat_read(&stat, "/proc/%d/stat", (int)pid) ? stat.name : "?");
+    zc_buf_adds(out, "): ");
+    zc_text_add_escaped(out, path);
+    zc_buf_addc(out, '\n');
 }
 
 /* Where the process has the device's file system mounted; NULL: nowhere. Caller frees. */

@@ -4,6 +4,7 @@
 #include "cli/run_orphans.h"
 
 #include "base/proc.h"
+#include "base/text.h"
 #include "cli/run_signals.h"
 
 #include <string.h>
@@ -31,13 +32,12 @@ bool run_pids_add(struct run_pids *pids, pid_t pid)
 static struct run_pids orphans_read_children(void)
 {
     struct run_pids children = {0};
-    zc_autofree char *text = zc_proc_text("/proc/thread-self/children");
-    for (char *rest = text, *word; (word = strsep(&rest, " ")) && *word;) {
+    zc_autofree pid_t *listed = zc_proc_children(0);
+    for (const pid_t *pid = listed; pid && *pid; pid++) {
         siginfo_t state;
-        pid_t pid = (pid_t)strtol(word, NULL, 10);
         /* /proc may belong to another PID namespace, so the kernel has to confirm the child. */
-        if (waitid(P_PID, (id_t)pid, &state, WEXITED | WNOHANG | WNOWAIT) == 0)
-            run_pids_add(&children, pid);
+        if (waitid(P_PID, (id_t)*pid, &state, WEXITED | WNOHANG | WNOWAIT) == 0)
+            run_pids_add(&children, *pid);
     }
     return children;
 }
@@ -135,9 +135,11 @@ void run_orphans_skip_signal(struct run_orphans *o, pid_t pid)
 void run_orphans_describe(const struct run_orphans *o, struct zc_buf *out)
 {
     for (size_t i = 0; i < o->awaited.n && i < ORPHANS_SHOWN; i++) {
-        zc_autofree char *name = zc_proc_text("/proc/%d/comm", (int)o->awaited.at[i]);
-        zc_buf_addf(out, "%s%d (%.*s)", i ? ", " : "", (int)o->awaited.at[i],
-                    name ? (int)strcspn(name, "\n\r\033") : 0, name ? name : "");
+        struct zc_proc_stat stat;
+        zc_proc_stat_read(&stat, "/proc/%d/stat", (int)o->awaited.at[i]);
+        zc_buf_addf(out, "%s%d (", i ? ", " : "", (int)o->awaited.at[i]);
+        zc_text_add_escaped(out, stat.name);
+        zc_buf_addc(out, ')');
     }
     if (o->awaited.n > ORPHANS_SHOWN)
         zc_buf_addf(out, " and %zu more", o->awaited.n - ORPHANS_SHOWN);

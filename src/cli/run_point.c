@@ -3,11 +3,11 @@
  * mount, because its path may lead into this mount or into that of a later job. */
 #include "cli/run_point.h"
 
+#include "base/mountinfo.h"
 #include "base/plural.h"
 #include "base/proc.h"
 #include "base/text.h"
 #include "cli/cli.h"
-#include "cli/unsent.h"
 #include "control/client/mntinfo.h"
 
 #include <fcntl.h>
@@ -42,9 +42,7 @@ void run_point_release(struct run_point *p)
 bool run_point_is_detached(const struct run_point *p)
 {
     zc_automnts struct zc_mnts mnts = {0};
-    char path[48];
-    snprintf(path, sizeof(path), "/proc/self/fdinfo/%d", p->mount);
-    uint64_t id = zc_proc_number(path, "mnt_id");
+    uint64_t id = zc_mountinfo_id(p->mount);
     if (id == 0 || zc_mnts_read(&mnts, NULL) < 0)
         return false;
     for (size_t i = 0; i < mnts.n; i++) {
@@ -81,7 +79,7 @@ static void output_print_directories(FILE *to, const char *point)
         if (strcmp(path, point) == 0 || strcmp(path, last) == 0)
             continue;
         fputs("mkdir -p ", to);
-        unsent_print_word(to, path);
+        zc_text_print_shell_word(to, path);
         fputs(" && ", to);
         memcpy(last, path, sizeof(last));
     }
@@ -96,7 +94,7 @@ static void output_print_redirection(FILE *to, int fd, const char *path)
     if (fd != STDOUT_FILENO || *plain == '<')
         fprintf(to, "%d", fd);
     fputs(flags & O_APPEND ? ">>" : plain, to);
-    unsent_print_word(to, path);
+    zc_text_print_shell_word(to, path);
 }
 
 /* Prints the command line of `zcache run`, with a shell that runs `script` before the command. */
@@ -105,10 +103,10 @@ static void output_print_command(char *const *arguments, const char *shell, cons
     fputs("  zcache run", stderr);
     for (; *arguments; arguments++) {
         fputc(' ', stderr);
-        unsent_print_word(stderr, *arguments);
+        zc_text_print_shell_word(stderr, *arguments);
         if (script && strcmp(*arguments, "--") == 0) {
             fprintf(stderr, " %s -c ", shell);
-            unsent_print_word(stderr, script);
+            zc_text_print_shell_word(stderr, script);
             fprintf(stderr, " %s", shell);
             script = NULL;
         }
@@ -145,7 +143,7 @@ bool run_point_hides_output(const char *point, char *const *arguments)
     if (first_fd < 0)
         return false;
     fputs("zcache: '", stderr);
-    unsent_print_text(stderr, first);
+    zc_text_print_escaped(stderr, first);
     fputs("' was opened before the mount, so its data would stay on the local disk. The command "
           "was not started. Redirect to a file outside the mount point, or inside the job:\n",
           stderr);
@@ -239,7 +237,7 @@ bool run_point_check_bare(const struct run_point *p, const char *point)
             break;
         }
         fputs("  ", stderr);
-        unsent_print_text(stderr, path + 1);
+        zc_text_print_escaped(stderr, path + 1);
         fputc('\n', stderr);
     }
     return false;

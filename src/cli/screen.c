@@ -3,6 +3,8 @@
  * can shorten the longest sections when it is printed, instead of scrolling its top away. */
 #include "cli/screen.h"
 
+#include "base/text.h"
+
 #include <assert.h>
 #include <limits.h>
 #include <stdio.h>
@@ -84,10 +86,8 @@ static size_t char_width(const char *text)
 
 static bool char_is_printable(const char *text)
 {
-    const unsigned char *c = (const unsigned char *)text;
-    if (char_length(text) == 1)
-        return c[0] >= ' ' && c[0] <= '~';
-    return c[0] != 0xc2 || c[1] >= 0xa0; /* not a C1 control character */
+    bool invalid = char_length(text) == 1 && (unsigned char)*text >= 0x80;
+    return !invalid && zc_text_control_length(text) == 0;
 }
 
 /* Returns the bytes of the longest prefix of the text that fits in `width` columns. */

@@ -62,7 +62,7 @@ static void listing_advise_drop(const json_t *lost, const char *mount)
     fputs("  This command gives them up, and changes nothing in the store:\n"
           "    zcache staged drop ",
           stderr);
-    unsent_print_word(stderr, mount);
+    zc_text_print_shell_word(stderr, mount);
     for (size_t i = 0; i < json_array_size(lost); i++)
         fprintf(stderr, " %s", zc_json_text(json_array_get(lost, i), "id"));
     fputc('\n', stderr);
@@ -77,14 +77,14 @@ static void listing_warn_of(const json_t *lost, const char *before, const char *
         return;
     fflush(stdout);
     fprintf(stderr, "zcache: warning: %s %zu file%s %s in ", before, n, zc_plural(n), after);
-    unsent_print_word(stderr, mount);
+    zc_text_print_shell_word(stderr, mount);
     fputs(":\n", stderr);
     for (size_t i = 0; i < n; i++) {
         const json_t *change = json_array_get(lost, i);
         fputs("    ", stderr);
-        unsent_print_word(stderr, zc_json_text(change, "path"));
+        zc_text_print_shell_word(stderr, zc_json_text(change, "path"));
         fputs(" of ", stderr);
-        unsent_print_text(stderr, zc_json_text(change, "source"));
+        zc_text_print_escaped(stderr, zc_json_text(change, "source"));
         if (*zc_json_text(change, "id"))
             fprintf(stderr, " (ID %s)", zc_json_text(change, "id"));
         fputc('\n', stderr);
@@ -225,7 +225,7 @@ static void listing_print_others(const struct staged_listing *l, json_t *searche
     json_object_foreach(searched, cache_dir, value)
     {
         fputs(separator, stdout);
-        unsent_print_word(stdout, cache_dir);
+        zc_text_print_shell_word(stdout, cache_dir);
         separator = " or ";
     }
     puts("; no other cache directory was searched");
@@ -271,7 +271,7 @@ static void listing_add_mount(const struct zc_cli *c, const struct zc_mounted *m
     if (c->json || json_array_size(files) == 0)
         return;
     fputs("in the mount ", stdout);
-    unsent_print_word(stdout, m->at);
+    zc_text_print_shell_word(stdout, m->at);
     puts(":");
     listing_print_files(files);
     unsent_advise(files, m->at, legacy);

@@ -119,57 +119,6 @@ bool unsent_find_unserved(const char *cache_dir, const struct zc_mounted_list *m
 
 /* ------------------------------------------------------------------ text */
 
-/* Returns the length of the control character at `s`, or 0. U+0080 to U+009F take two bytes. */
-static size_t control_length(const char *s)
-{
-    const unsigned char *u = (const unsigned char *)s;
-    if (u[0] < 0x20 || u[0] == 0x7f)
-        return 1;
-    return u[0] == 0xc2 && u[1] >= 0x80 && u[1] <= 0x9f ? 2 : 0;
-}
-
-/* Prints text with its control characters as \xNN, and a backslash before those in `quoted`. */
-static void print_escaped(FILE *to, const char *text, const char *quoted)
-{
-    zc_autobuf struct zc_buf out = {0};
-    while (*text) {
-        size_t n = control_length(text);
-        if (n == 0 && strchr(quoted, *text))
-            zc_buf_addc(&out, '\\');
-        if (n == 0)
-            zc_buf_addc(&out, *text++);
-        for (; n > 0; n--)
-            zc_buf_addf(&out, "\\x%02x", (unsigned char)*text++);
-    }
-    fputs(out.p ? out.p : "", to);
-}
-
-void unsent_print_text(FILE *to, const char *text)
-{
-    print_escaped(to, text, "");
-}
-
-void unsent_print_word(FILE *to, const char *word)
-{
-    static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
-                                "/._-@+";
-    bool has_control = false;
-    for (const char *s = word; *s; s++)
-        has_control = has_control || control_length(s) > 0;
-    if (*word && !word[strspn(word, plain)]) {
-        fputs(word, to);
-    } else if (has_control) {
-        fputs("$'", to);
-        print_escaped(to, word, "\\'");
-        fputc('\'', to);
-    } else {
-        fputc('\'', to);
-        for (const char *s = word; *s; s++)
-            fputs(*s == '\'' ? "'\\''" : (char[]){*s, 0}, to);
-        fputc('\'', to);
-    }
-}
-
 void unsent_print_file(FILE *to, const json_t *file)
 {
     char size[24], age[24];
@@ -179,10 +128,10 @@ void unsent_print_file(FILE *to, const json_t *file)
     zc_format_size(zc_json_count(file, "size"), size, sizeof(size));
     snprintf(age, sizeof(age), "%.0f s", zc_json_real(file, "age_s"));
     fprintf(to, "%s  %9s  %8s  ", zc_json_text(file, "id"), size, age);
-    unsent_print_text(to, zc_json_text(file, "path"));
+    zc_text_print_escaped(to, zc_json_text(file, "path"));
     fprintf(to, "%s%s%s", zc_json_flag(file, "writing") ? " (open)" : "",
             zc_json_flag(file, "left") ? " (of an earlier mount)" : "", *error ? ": " : "");
-    unsent_print_text(to, error);
+    zc_text_print_escaped(to, error);
     fputc('\n', to);
 }
 
@@ -210,7 +159,7 @@ size_t unsent_count(const struct zc_unsent_dir *dir)
 static void print_command(FILE *to, const char *verb, const char *place, const char *arguments)
 {
     fprintf(to, "    zcache staged %s ", verb);
-    unsent_print_word(to, place);
+    zc_text_print_shell_word(to, place);
     fprintf(to, "%s\n", arguments);
 }
 
@@ -314,7 +263,7 @@ static void print_remedies(FILE *to, const struct zc_unsent_dir *dir)
               to);
     if (dir->unreadable) {
         fprintf(to, "  %zu file%s in ", dir->unreadable, zc_plural(dir->unreadable));
-        unsent_print_word(to, dir->path);
+        zc_text_print_shell_word(to, dir->path);
         fputs(" cannot be uploaded, because the record ID.rec or ID.move is damaged or from a "
               "later release. ID.data has the contents.\n",
               to);
@@ -337,7 +286,7 @@ static void print_origin(FILE *to, const struct zc_unsent_dir *dir)
     fputs("an earlier mount", to);
     if (dir->mountpoint) {
         fputs(" at ", to);
-        unsent_print_word(to, dir->mountpoint);
+        zc_text_print_shell_word(to, dir->mountpoint);
     }
     fputs(" has left", to);
     if (renames)
@@ -352,11 +301,11 @@ static void print_renames(FILE *to, const struct zc_unsent_dir *dir, const char 
     for (size_t i = 0; i < json_array_size(dir->renames); i++) {
         const json_t *move = json_array_get(dir->renames, i);
         fprintf(to, "%sthe rename of the directory ", indent);
-        unsent_print_word(to, zc_json_text(move, "path"));
+        zc_text_print_shell_word(to, zc_json_text(move, "path"));
         fputs(" to ", to);
-        unsent_print_word(to, zc_json_text(move, "to"));
+        zc_text_print_shell_word(to, zc_json_text(move, "to"));
         fputs(" is unfinished in ", to);
-        unsent_print_text(to, zc_json_text(move, "source"));
+        zc_text_print_escaped(to, zc_json_text(move, "source"));
         fputc('\n', to);
     }
 }
@@ -374,9 +323,9 @@ void unsent_print_all(const struct zc_unsent *all)
             const json_t *file = json_array_get(dir->files, k);
             unsent_print_file(stdout, file);
             fputs("  of ", stdout);
-            unsent_print_text(stdout, zc_json_text(file, "source"));
+            zc_text_print_escaped(stdout, zc_json_text(file, "source"));
             fputs(", in ", stdout);
-            unsent_print_text(stdout, zc_json_text(file, "file"));
+            zc_text_print_escaped(stdout, zc_json_text(file, "file"));
             putchar('\n');
         }
         print_renames(stdout, dir, "");
@@ -397,7 +346,7 @@ static void warn_of_dir(const struct zc_unsent_dir *dir)
         if (!zc_json_is(file, "source", source)) {
             source = zc_json_text(file, "source");
             fputs("  of ", stderr);
-            unsent_print_text(stderr, source);
+            zc_text_print_escaped(stderr, source);
             fputs(":\n", stderr);
         }
         fputs("    ", stderr);

@@ -15,10 +15,6 @@ int unsent_cache_dir(const char *given, char **out, struct zc_error *err);
 /* Returns the cache directory in a daemon's status, which the caller frees, or NULL. */
 char *unsent_cache_dir_of(const json_t *status);
 
-/* Prints text with its control characters as \xNN. */
-void unsent_print_text(FILE *to, const char *text);
-/* Prints a word so that a shell reads it back unchanged. */
-void unsent_print_word(FILE *to, const char *word);
 /* Prints one line with a file's ID, size, age, path and error. */
 void unsent_print_file(FILE *to, const json_t *file);
 

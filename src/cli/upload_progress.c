@@ -3,8 +3,8 @@
 #include "cli/upload_progress.h"
 
 #include "base/plural.h"
+#include "base/text.h"
 #include "base/units.h"
-#include "cli/unsent.h"
 #include "control/client/client.h"
 #include <zcache/control.h>
 
@@ -19,7 +19,7 @@ static void progress_print_cause(const char *sock)
         const json_t *source = json_array_get(sources, i);
         if (zc_json_flag(source, "options.writable") && zc_json_count(source, "health.failures")) {
             fputs("; the store fails: ", stderr);
-            unsent_print_text(stderr, zc_json_text(source, "health.error"));
+            zc_text_print_escaped(stderr, zc_json_text(source, "health.error"));
             return;
         }
     }

@@ -139,7 +139,7 @@ int s3_decode_json(enum s3_answer_kind kind, const char *p, size_t n, struct s3_
     if (kind == S3_ANSWER_METADATA && code && strcmp(code, "Success") != 0) {
         char said[64];
         snprintf(said, sizeof(said), "%s", code);
-        zc_one_line(said);
+        zc_text_one_line(said);
         return zc_error_set(why, -EBADMSG, "the answer's Code is %s", said);
     }
     const char *const *names = forms[kind].names;
@@ -168,7 +168,7 @@ void s3_decode_error(const char *p, size_t n, char *out, size_t size)
         text = json_string_value(json_object_get(json_object_get(o, "error"), "message"));
     snprintf(out, size, "%.80s%s%.200s", code ? code : "", code && text ? ": " : "",
              text ? text : "");
-    zc_one_line(out);
+    zc_text_one_line(out);
     json_decref(o);
 }
 

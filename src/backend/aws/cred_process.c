@@ -225,7 +225,7 @@ static void process_said(struct zc_buf *b, char *out, size_t n)
         b->p[--end] = '\0';
     const char *line = strrchr(b->p, '\n');
     snprintf(out, n, "%s", line ? line + 1 : b->p);
-    zc_one_line(out);
+    zc_text_one_line(out);
 }
 
 int s3_process_output(struct s3_ctx *x, const char *what, char **argv, struct zc_buf *out,

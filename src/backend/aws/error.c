@@ -30,7 +30,7 @@ static int xml_error_element(void *user, const char *path, const char *text)
         if (strcmp(name, fields[i].name) != 0 || *to)
             continue;
         snprintf(to, fields[i].size, "%s", text);
-        zc_one_line(to);
+        zc_text_one_line(to);
     }
     return 0;
 }

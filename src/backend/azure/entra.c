@@ -84,7 +84,7 @@ static int client_token(struct cloud_login *l, const struct entra_client *c, con
                                    {NULL}};
     char origin[100];
     snprintf(origin, sizeof(origin), "the service principal %.60s", c->id);
-    zc_one_line(origin);
+    zc_text_one_line(origin);
     return entra_set_principal(cloud_token_exchange(l, c->url, form, origin, out, why), out);
 }
 
@@ -188,7 +188,7 @@ static int managed_token(struct cloud_login *l, const struct managed_service *s,
         zc_query_add(&url, s->client_parameter, client ? client : s->default_client);
     if (!header || url.failed)
         return zc_error_set(why, -ENOMEM, "out of memory");
-    zc_one_line(header);
+    zc_text_one_line(header);
     zc_autorequest struct s3_cred_request request = {
         .format = S3_CRED_ANY, .url = url.p, .headers = {header}, .direct = true};
     int r = cloud_token_request(l, &request, "this machine's managed identity", out, why);

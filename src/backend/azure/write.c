@@ -51,7 +51,7 @@ static void write_add_header(struct http_call *c, const char *prefix, const char
         c->headers.failed = true;
         return;
     }
-    zc_one_line(copy);
+    zc_text_one_line(copy);
     const char *text = copy;
     size_t n = strlen(copy);
     zc_text_trim(&text, &n);

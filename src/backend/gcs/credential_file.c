@@ -91,7 +91,7 @@ static int subject_download(const struct grant *g, const json_t *source, struct 
             zc_buf_addf(&lines, "%s: %s%c", name, json_string_value(value), 0);
     }
     for (size_t at = 0, i = 0; at < lines.len; at += strlen(lines.p + at) + 1) {
-        zc_one_line(lines.p + at);
+        zc_text_one_line(lines.p + at);
         request.headers[i++] = lines.p + at;
     }
     int r = lines.failed ? 0 : s3_cred_request_ok(&g->login->context, &request, why);

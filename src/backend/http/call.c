@@ -70,7 +70,7 @@ void http_call_header(struct http_call *c, const char *fmt, ...)
         c->headers.failed = true;
         return;
     }
-    zc_one_line(line);
+    zc_text_one_line(line);
     zc_buf_add(&c->headers, line, strlen(line) + 1);
 }
 

@@ -116,7 +116,7 @@ void http_op_end(struct http_op *op, int err, const struct zc_error *why)
     if (err < 0) {
         zc_error_set(&req->err, err, "%s%s%.300s: %s", s->be.url, req->path[0] ? "/" : "",
                      req->path, why && why->code ? why->text : zc_errtext(-err));
-        zc_one_line(req->err.text);
+        zc_text_one_line(req->err.text);
     }
     pthread_mutex_lock(&s->lock);
     req->priv[0] = NULL;

@@ -3,6 +3,7 @@
 #include "config/source/doctor.h"
 
 #include "base/redact.h"
+#include "base/text.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -28,10 +29,7 @@ void zc_doc_report(struct zc_doctor *d, struct zc_doc_step step)
 {
     char text[TEXT_BYTES];
     snprintf(text, sizeof(text), "%s", step.text);
-    for (char *c = text; *c; c++) { /* a name from the store must not control the terminal */
-        if ((unsigned char)*c < ' ')
-            *c = ' ';
-    }
+    zc_text_one_line(text); /* a name from the store must not control the terminal */
     zc_redact_text(text);
     if (d->thorough)
         doctor_mask(text, d->access_key);

@@ -5,6 +5,7 @@
 
 #include "base/fd_message.h"
 #include "base/proc.h"
+#include "base/text.h"
 
 #include <argz.h>
 #include <errno.h>
@@ -88,10 +89,10 @@ pid_t zc_job_supervisor(pid_t daemon)
  * command "run". */
 static bool job_has_daemon(pid_t parent)
 {
-    zc_autofree char *text = zc_proc_text("/proc/%d/task/%d/children", (int)parent, (int)parent);
-    for (char *rest = text, *word; (word = strsep(&rest, " ")) && *word;) {
+    zc_autofree pid_t *children = zc_proc_children(parent);
+    for (const pid_t *pid = children; pid && *pid; pid++) {
         struct job_arguments child;
-        job_read_arguments((pid_t)strtol(word, NULL, 10), &child);
+        job_read_arguments(*pid, &child);
         if (job_socket_name(&child))
             return true;
     }
@@ -106,10 +107,8 @@ char *zc_job_command(pid_t supervisor)
         return NULL;
     const char *dashes = memmem(all.text, all.length, "\0--\0", 4);
     size_t start = dashes ? (size_t)(dashes - all.text) + 4 : all.length;
-    for (size_t i = start; i + 1 < all.length; i++) {
-        if ((unsigned char)all.text[i] < ' ')
-            all.text[i] = ' ';
-    }
+    argz_stringify(all.text, all.length, ' ');
+    zc_text_one_line(all.text + start);
     return strndup(all.text + start, JOB_COMMAND_MAX);
 }
 

@@ -3,6 +3,7 @@
  */
 #include "control/fleet/calls.h"
 #include "base/json.h"
+#include "base/text.h"
 #include "base/thread.h"
 
 #include <errno.h>
@@ -70,8 +71,8 @@ int zc_call_failed(const json_t *reply, struct zc_error *err)
     if (!words)
         return 0;
     int r = zc_error_set(err, -EREMOTEIO, "%s", *words ? words : "failed without an error message");
-    for (char *c = err ? err->text : ""; *c; c++) /* they end on a terminal */
-        *c = (unsigned char)*c < 0x20 || *c == 0x7f ? ' ' : *c;
+    if (err) /* they end on a terminal */
+        zc_text_one_line(err->text);
     return r;
 }
 

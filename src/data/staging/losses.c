@@ -446,12 +446,7 @@ static void names_add(struct loss_names *names, const char *path)
     if (names->text.len >= LOSS_NAMES_BYTES)
         return;
     zc_buf_adds(&names->text, names->shown++ ? ", '" : "'");
-    for (const unsigned char *c = (const unsigned char *)path; *c; c++) {
-        if (*c < 0x20 || *c == 0x7f || (*c == 0xc2 && c[1] < 0xa0))
-            zc_buf_addf(&names->text, "\\x%02x", *c);
-        else
-            zc_buf_addc(&names->text, (char)*c);
-    }
+    zc_text_add_escaped(&names->text, path);
     zc_buf_addc(&names->text, '\'');
 }
 

@@ -6,6 +6,7 @@
  */
 #include "net/client/check.h"
 #include "net/client/system_ca.h"
+#include "base/text.h"
 
 #include <arpa/inet.h>
 #include <curl/curl.h>
@@ -114,9 +115,7 @@ static void check_name(const X509_NAME *name, char *out, size_t n)
     out[0] = '\0';
     if (X509_NAME_get_text_by_NID((X509_NAME *)name, NID_commonName, out, (int)n) <= 0)
         X509_NAME_oneline(name, out, (int)n);
-    for (char *c = out; *c; c++)
-        if ((unsigned char)*c < 0x20 || *c == 0x7f)
-            *c = '?';
+    zc_text_one_line(out);
 }
 
 static void check_names(const X509 *cert, char *out, size_t n)
@@ -134,9 +133,7 @@ static void check_names(const X509 *cert, char *out, size_t n)
             inet_ntop(AF_INET, ASN1_STRING_get0_data(g->d.iPAddress), text, sizeof(text));
         else if (g->type == GEN_IPADD && ASN1_STRING_length(g->d.iPAddress) == 16)
             inet_ntop(AF_INET6, ASN1_STRING_get0_data(g->d.iPAddress), text, sizeof(text));
-        for (char *c = text; *c; c++)
-            if ((unsigned char)*c <= 0x20 || *c == 0x7f)
-                *c = '?';
+        zc_text_one_line(text);
         if (text[0]) {
             int k = snprintf(out + at, n - at, "%s%s", at ? ", " : "", text);
             at += k > 0 ? (size_t)k : 0;

@@ -12,13 +12,6 @@
  * would leave an unwiped copy in memory. */
 #define SECRET_STEP ((size_t)16 << 10)
 
-void zc_one_line(char *s)
-{
-    for (; *s; s++)
-        if ((unsigned char)*s < 0x20 || *s == 0x7f)
-            *s = ' ';
-}
-
 void zc_query_add(struct zc_buf *b, const char *before, const char *value)
 {
     zc_buf_adds(b, before);

@@ -7,8 +7,6 @@
 #include "base/buf.h"
 #include "base/text.h"
 
-/* Replaces control characters with spaces, so that untrusted text can be included in a message. */
-void zc_one_line(char *s);
 /* Appends `before` verbatim (for example "&prefix="), followed by the percent-encoded value. */
 void zc_query_add(struct zc_buf *b, const char *before, const char *value);
 /* Decodes %XX in place and returns the new length. Invalid escapes are left unchanged. */

@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 
 import pytest
@@ -137,3 +138,23 @@ def test_a_carriage_return_in_a_name_is_no_line_end(zc, source, work):
     assert "warmed 1 file" in zc.ok("warm", "-f", paths).stdout
     paths.write_bytes(f"{mount}/a\r{mount}/a\r/absent\r".encode())
     zc.fails("warm", "-f", paths, words="line 3: '/absent'")
+
+
+@pytest.mark.needs("fuse")
+@pytest.mark.parametrize("name, shown", [("a\033[31m\nb", r"a\x1b[31m\x0ab"), ("ü\x9b\x7f\r", r"ü\xc2\x9b\x7f\x0d")])
+def test_an_unmount_escapes_the_names_of_files_processes_and_mounts(zc, work, source, name, shown):
+    pathlib.Path(work, "source", name).touch()
+    program = shutil.copy(shutil.which("sleep"), os.path.join(work, "source", "!" + name))
+    point, cache = zc.place(name)
+    m = zc.mount(source, point=point, cache=cache)
+    with open(m.join(name), "rb") as file:
+        holder = subprocess.Popen(["sleep", "600"], executable=program, stdin=file)
+    try:
+        said = zc.fails("umount", m).stderr.split("\n")
+    finally:
+        holder.kill()
+        holder.wait()
+    assert said == [f"zcache: '{work}/{shown}' is in use by 1 process; --force unmounts it anyway",
+                    f"  {holder.pid} (!{shown}): {work}/{shown}/{shown}", ""]
+    assert m.umount().returncode == 0
+    assert zc.fails("umount", m).stderr == f"zcache: '{work}/{shown}' is not a mount of zcache\n"
