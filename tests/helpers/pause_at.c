@@ -51,6 +51,8 @@ long syscall(long sysno, ...)
     va_end(ap);
     if (sysno == SYS_fsconfig && (int)args[1] == FSCONFIG_CMD_RECONFIGURE)
         pause_at("reconfigure");
+    if (sysno == SYS_pidfd_send_signal)
+        pause_at("signal");
     return next(sysno, args[0], args[1], args[2], args[3], args[4], args[5]);
 }
 
@@ -64,6 +66,12 @@ int renameat2(int oldfd, const char *old, int newfd, const char *new, unsigned f
 {
     pause_at(new);
     return (int)syscall(SYS_renameat2, oldfd, old, newfd, new, flags);
+}
+
+int listen(int fd, int n)
+{
+    pause_at("listen");
+    return (int)syscall(SYS_listen, fd, n);
 }
 
 ssize_t send(int fd, const void *buf, size_t n, int flags)

@@ -335,8 +335,8 @@ void zc_ctl_restore_socket(struct zc_ctl *c)
     pthread_mutex_lock(&c->lock);
     if (!c->paused && !c->stopping) {
         bool named = ctl_is_named(c);
-        /* Act only at the second consecutive check, because a daemon that takes over unlinks the
-         * socket just before it creates its own. */
+        /* Act only at the second consecutive check, because a daemon of release 0.9.0 or earlier
+         * that takes over unlinks the socket just before it creates its own. */
         if (!named && c->missing)
             old = ctl_relisten(c);
         c->missing = !named;

@@ -6,8 +6,11 @@
  */
 #include "net/server/internal.h"
 
+#include "base/text.h"
+
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/tcp.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -78,6 +81,44 @@ static pid_t listen_owner(const struct sockaddr_un *sa)
     return peer.pid ? peer.pid : -1;
 }
 
+/* Listens at a path, and replaces any file there. Returns 0 or a negative errno. */
+static int listen_at(int fd, const char *path, mode_t mode)
+{
+    struct sockaddr_un sa = {.sun_family = AF_UNIX};
+    if (strlen(path) >= sizeof(sa.sun_path))
+        return -ENAMETOOLONG;
+    memcpy(sa.sun_path, path, strlen(path));
+    unlink(path);
+    fchmod(fd, mode);
+    if (bind(fd, (struct sockaddr *)&sa, sizeof(sa)) < 0 || chmod(path, mode) < 0 ||
+        listen(fd, LISTEN_BACKLOG) < 0)
+        return -errno;
+    return 0;
+}
+
+/* Replaces a live socket by a rename, so that clients find a listener at every moment. /proc/net/unix
+ * keeps the name of the bind, by whose last component commands find a daemon whose socket was removed.
+ * The socket therefore has its final name in a temporary directory. The path through /proc fits into
+ * a socket address, however long that directory's own path is. */
+static int listen_replace(int fd, const char *path, mode_t mode)
+{
+    zc_autofree char *temp = zc_text_format("%s.new", path);
+    if (!temp)
+        return -ENOMEM;
+    if (mkdir(temp, 0700) < 0 && errno != EEXIST) /* a killed process may have left it */
+        return -errno;
+    zc_autoclose int dir = open(temp, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (dir < 0)
+        return -errno;
+    zc_autofree char *bound = zc_text_format("/proc/self/fd/%d/%s", dir, basename(path));
+    int r = bound ? listen_at(fd, bound, mode) : -ENOMEM;
+    if (r == 0 && rename(bound, path) < 0)
+        r = -errno;
+    unlinkat(dir, basename(path), 0);
+    rmdir(temp);
+    return r;
+}
+
 int server_listen_unix(const struct zc_server_config *cfg, struct zc_error *err)
 {
     struct sockaddr_un sa = {.sun_family = AF_UNIX};
@@ -95,17 +136,14 @@ int server_listen_unix(const struct zc_server_config *cfg, struct zc_error *err)
     pid_t other = listen_owner(&sa);
     if (other && other != cfg->replaces)
         return zc_error_set(err, -EADDRINUSE, "another daemon listens on %s '%s'", name, path);
-    unlink(path);
 
     zc_autoclose int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
         return zc_error_set(err, -errno, "cannot create a socket for %s: %s", name,
                             strerror(errno));
-    fchmod(fd, mode);
-    if (bind(fd, (struct sockaddr *)&sa, sizeof(sa)) < 0 || chmod(path, mode) < 0 ||
-        listen(fd, LISTEN_BACKLOG) < 0)
-        return zc_error_set(err, -errno, "cannot listen on %s '%s': %s", name, path,
-                            strerror(errno));
+    r = other ? listen_replace(fd, path, mode) : listen_at(fd, path, mode);
+    if (r < 0)
+        return zc_error_set(err, r, "cannot listen on %s '%s': %s", name, path, strerror(-r));
     return zc_steal_fd(&fd);
 }
 

@@ -85,7 +85,7 @@ struct zc_server_config {
     const char *name; /* for messages: "the control socket" */
     /* Set either `path` (a Unix socket) or `bind` (TCP). The server creates the Unix socket with
      * mode 0600 and, if necessary, its directory with mode 0700. It replaces a stale socket left by
-     * a dead process. */
+     * a dead process, and atomically that of the process `replaces`. */
     const char *path;
     bool shared;                     /* every user may connect to the Unix socket */
     pid_t replaces;                  /* process whose Unix socket this server may replace, or 0 */

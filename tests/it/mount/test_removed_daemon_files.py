@@ -14,6 +14,7 @@ import time
 import pytest
 from support.data import make_bytes
 from support.loopback import said
+from support.upgrade import upgrade
 from support.zcache import alive, wait_for
 
 PLACE = "ZCACHE_RUN_DIR"
@@ -167,14 +168,18 @@ def test_the_cache(zc, run, folder):
     wait_for(lambda: said(zc, "removed the cache", "until the next mount"), 10)
 
 
-@pytest.mark.parametrize("again", [True, False], ids=["made-again", "lost"])
+@pytest.mark.parametrize("again, upgraded", [(True, False), (False, False), (False, True)],
+                         ids=["made-again", "lost", "lost-after-an-upgrade"])
 @pytest.mark.parametrize("own_server", ["versitygw"], indirect=True)
-def test_umount_waits_without_a_socket(zc, run, own_server, new_bucket, again):
+def test_umount_waits_without_a_socket(zc, run, own_server, new_bucket, again, upgraded):
     """`zcache umount` waits for pending uploads even if the control socket is gone and the daemon cannot recreate it,
     as with older releases."""
     bucket, data = new_bucket(own_server, {"there": b"x"}), make_bytes(300_000, 1)
     zc.env[PLACE] = run
     m = zc.mount(f"s3://{bucket}", "--writable", "--write-back", server=own_server)
+    if upgraded:
+        upgrade(m)
+        assert len(os.listdir(run)) == 1
     assert os.listdir(m.path) == ["there"]  # cache the listing, so that later lookups do not need the frozen store
     own_server.freeze()
     try:
