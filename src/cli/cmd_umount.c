@@ -16,6 +16,7 @@
 #include "control/client/exit_note.h"
 #include "control/client/job.h"
 #include "control/client/place.h"
+#include "control/client/successor.h"
 #include "control/client/target.h"
 
 #include "base/json.h"
@@ -88,6 +89,8 @@ enum umount_end { UMOUNT_ENDED, UMOUNT_REMOVING, UMOUNT_HELD, UMOUNT_LATE };
 
 /* A mount on its way out: umount_begin has the kernel unmount it, umount_end waits for its daemon. */
 struct umount_job {
+    struct zc_mnts mnts; /* the mount table before the unmount */
+    const struct zc_mnt *mnt;
     char *point;
     unsigned major, minor; /* of the mount's device */
     char *sock;            /* of the daemon; NULL: none was found */
@@ -182,22 +185,33 @@ static int umount_signal(int pidfd, int value)
 }
 
 /* Has the daemon end as by SIGTERM, which hands over first. The signal tells how long that may
-   take. */
-static int umount_drain(const char *point, pid_t pid, int pidfd, const struct zc_cli *c)
+   take. Returns the exit status, or -EBUSY if the daemon has exited, perhaps for a successor. */
+static int umount_signal_drain(const char *point, int pidfd, int64_t time_ns)
 {
-    int seconds = (int)ZC_MAX(umount_drain_ns(c) / ZC_NS_PER_S, (int64_t)1);
-    if (!c->force && umount_report_holders(point, pid))
-        return ZC_EXIT_FAIL;
-    if (pidfd < 0 || umount_signal(pidfd, seconds) < 0)
+    int r = pidfd < 0 ? -1 : umount_signal(pidfd, (int)ZC_MAX(time_ns / ZC_NS_PER_S, (int64_t)1));
+    if (r < 0 && pidfd >= 0 && errno == ESRCH)
+        return -EBUSY;
+    if (r < 0)
         return zc_cli_fail_line(ZC_EXIT_FAIL,
                                 "cannot signal the daemon of '%s' to drain (%s): unmount without "
                                 "--drain, or where the daemon runs",
                                 point,
                                 pidfd < 0 ? "its process is not visible in this PID namespace"
                                           : strerror(errno));
-    if (!zc_pidfd_wait(pidfd, UMOUNT_SILENCE_NS))
-        zc_cli_note("'%s': draining this node's data to the other nodes", point);
     return ZC_EXIT_OK;
+}
+
+/* Returns the exit status, or -EBUSY without an error message. A daemon that is handing over has
+ * left its cluster, so its successor must drain. */
+static int umount_drain(const struct umount_job *j, const struct zc_cli *c)
+{
+    if (zc_successor_find(&j->mnts, j->mnt, j->pid, UMOUNT_UPGRADE_NS, NULL) ||
+        (!c->force && zc_holders(j->point, j->pid, 0, NULL) > 0))
+        return -EBUSY;
+    int r = umount_signal_drain(j->point, j->pidfd, umount_drain_ns(c));
+    if (r == ZC_EXIT_OK && !zc_pidfd_wait(j->pidfd, UMOUNT_SILENCE_NS))
+        zc_cli_note("'%s': draining this node's data to the other nodes", j->point);
+    return r;
 }
 
 /* Waits until the daemon answers, as long as the command may take. A daemon that was stopped would keep
@@ -222,34 +236,21 @@ static void umount_kill(const char *point, pid_t pid, int pidfd)
                 point, (int)pid);
 }
 
-/* While another daemon takes the mount over, it is busy. Waits for that; true: another one has it. */
-static bool umount_moved(const char *sock, pid_t pid)
-{
-    int64_t until = zc_now_ns() + UMOUNT_UPGRADE_NS;
-    json_auto_t *v = sock ? zc_client_json(sock, ZCACHE_CONTROL_STATUS, NULL, NULL) : NULL;
-    pid_t now = pid;
-    while (zc_json_flag(v, "cache.given") && (now == 0 || now == pid) && zc_now_ns() < until) {
-        usleep(20 * 1000);
-        now = zc_client_pid(sock, NULL);
-    }
-    return now != 0 && now != pid;
-}
-
 /* If a handover has completed since the daemon was identified, makes the job wait for the successor,
- * which has the remaining uploads. The daemon of a new mount at this place has taken nothing over. */
-static void umount_follow_successor(struct umount_job *j)
+ * which has the remaining uploads, and returns true. A new mount at this place may have had an upgrade
+ * too, but it has another cache. */
+static bool umount_follow_successor(struct umount_job *j)
 {
-    zc_autoclose int pidfd = -1;
-    pid_t pid = zc_client_pid(j->sock, &pidfd);
-    if (pid <= 0 || pid == j->pid)
-        return;
-    json_auto_t *status = zc_client_status(j->sock, NULL);
-    if (zc_json_count(status, "taken_over") == 0)
-        return;
-    if (j->pidfd >= 0)
-        close(j->pidfd);
-    j->pid = pid;
-    j->pidfd = zc_steal_fd(&pidfd);
+    zc_autosuccessor struct zc_successor next = {.pidfd = -1};
+    if (!j->status || j->server || !zc_successor_find(&j->mnts, j->mnt, j->pid, 0, &next) ||
+        !zc_json_is(next.status, "cache.dir", zc_json_text(j->status, "cache.dir")))
+        return false;
+    zc_cleanup_close(&j->pidfd);
+    free(j->sock);
+    j->sock = zc_steal_ptr(&next.socket);
+    j->pid = next.pid;
+    j->pidfd = zc_steal_fd(&next.pidfd);
+    return true;
 }
 
 /* Fails if the daemon, which has exited, has left files that the store does not have. */
@@ -284,6 +285,7 @@ static void umount_find_unsent(const struct umount_job *j, struct zc_unsent *all
 
 static void umount_job_free(struct umount_job *j)
 {
+    zc_mnts_free(&j->mnts);
     free(j->point);
     free(j->sock);
     json_decref(j->status);
@@ -316,9 +318,8 @@ static void umount_lost(const struct zc_mnts *mnts, const struct zc_mnt *m, stru
 /* Which mount it is, and who serves it. -EINVAL: there is none. */
 static int umount_find(const char *path, struct umount_job *j, struct zc_error *err)
 {
-    zc_automnts struct zc_mnts mnts = {0};
-    const struct zc_mnt *m =
-        zc_mnts_read_with_servers(&mnts, err) < 0 ? NULL : zc_target_mount(&mnts, path, err);
+    const struct zc_mnt *m = j->mnt =
+        zc_mnts_read_with_servers(&j->mnts, err) < 0 ? NULL : zc_target_mount(&j->mnts, path, err);
     if (!m)
         return err->code;
     if (geteuid() != 0 && geteuid() != m->uid)
@@ -330,10 +331,10 @@ static int umount_find(const char *path, struct umount_job *j, struct zc_error *
     j->server = m->server;
     j->major = m->major;
     j->minor = m->minor;
-    j->sock = zc_target_socket(&mnts, m, NULL);
+    j->sock = zc_target_socket(&j->mnts, m, NULL);
     j->pid = j->sock ? zc_client_pid(j->sock, &j->pidfd) : 0;
     if (j->pid == 0)
-        umount_lost(&mnts, m, j);
+        umount_lost(&j->mnts, m, j);
     return j->point ? 0 : zc_error_set(err, -ENOMEM, "no memory");
 }
 
@@ -438,8 +439,10 @@ static int umount_attempt(const char *path, const struct zc_cli *c, struct umoun
     zc_exit_note_take(j->sock, NULL); /* of an earlier daemon */
     zc_job_release_mount(j->pid);
     j->drains = c->drain && j->pid != 0 && !silent;
-    r = j->drains ? umount_drain(j->point, j->pid, j->pidfd, c) : umount_stop(j, c, &err);
-    if (r == -EBUSY && umount_moved(j->sock, j->pid)) {
+    r = j->drains ? umount_drain(j, c) : umount_stop(j, c, &err);
+    /* While another daemon takes the mount over, it is busy. */
+    if (r == -EBUSY && j->pid &&
+        zc_successor_find(&j->mnts, j->mnt, j->pid, UMOUNT_UPGRADE_NS, NULL)) {
         umount_job_free(j);
         return umount_attempt(path, c, j);
     }
@@ -447,7 +450,7 @@ static int umount_attempt(const char *path, const struct zc_cli *c, struct umoun
         return r > 0 || r == -EBUSY ? r : zc_cli_fail_line(ZC_EXIT_FAIL, "%s", err.text);
     if (c->lazy || (!j->drains && umount_remains(j)))
         return ZC_EXIT_OK;
-    if (asks && !silent && !j->drains && !j->server)
+    if (!j->drains)
         umount_follow_successor(j);
     umount_let_go(j, c, silent);
     return hides ? umount_hidden(j) : ZC_EXIT_OK;
@@ -518,10 +521,19 @@ static int umount_report_note(const struct umount_job *j)
 }
 
 /* Returns the exit status. */
-static int umount_end(const struct umount_job *j, const struct zc_cli *c)
+static int umount_end(struct umount_job *j, const struct zc_cli *c)
 {
     zc_autobuf struct zc_buf holders = {0};
     enum umount_end end = umount_wait(j, c, &holders);
+    /* A handover ends the daemon, and passes neither a drain nor a signal on. */
+    while (end == UMOUNT_ENDED && umount_follow_successor(j)) {
+        int64_t left_ns = j->since_ns + umount_drain_ns(c) - zc_now_ns();
+        if (j->drains && umount_signal_drain(j->point, j->pidfd, left_ns) == ZC_EXIT_FAIL)
+            return ZC_EXIT_FAIL;
+        if (!j->drains && c->force && j->pidfd >= 0)
+            umount_signal(j->pidfd, 0);
+        end = umount_wait(j, c, &holders);
+    }
     if (end == UMOUNT_REMOVING)
         zc_cli_note("'%s' is unmounted; its cache is being removed in the background", j->point);
     if (end == UMOUNT_ENDED || end == UMOUNT_REMOVING) {

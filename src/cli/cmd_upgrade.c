@@ -7,6 +7,7 @@
 #include "cli/cli.h"
 #include "cli/mounts.h"
 #include "control/client/client.h"
+#include "control/client/successor.h"
 #include "control/client/target.h"
 #include "daemon/daemon.h"
 #include "base/json.h"
@@ -48,23 +49,6 @@ static int upgrade_query(const char *path, struct zc_mnts *mnts, struct zc_mount
     return mnt ? zc_mounted_query_one(mnts, mnt, UPGRADE_ASK_MS, now) : now->err.code;
 }
 
-/* Called when the connection to the old daemon broke before its response. Returns true if a new
- * daemon serves the mount anyway. It polls, because the new daemon may not be listening yet, and
- * the old daemon's socket may still exist. */
-static bool upgrade_took_over(const struct zc_mounted *m)
-{
-    int64_t until = zc_now_ns() + UPGRADE_OTHER_NS;
-    pid_t pid = m->pid;
-    while ((pid == 0 || pid == m->pid) && zc_now_ns() < until) {
-        zc_automnts struct zc_mnts mnts = {0};
-        zc_automounted struct zc_mounted now = {0};
-        usleep(20 * 1000);
-        upgrade_query(m->at, &mnts, &now);
-        pid = now.pid;
-    }
-    return pid != 0 && pid != m->pid;
-}
-
 static json_t *upgrade_post(const struct zc_mounted *m, const struct zc_cli *c, const char *program,
                             struct zc_error *err)
 {
@@ -75,23 +59,23 @@ static json_t *upgrade_post(const struct zc_mounted *m, const struct zc_cli *c, 
 
 /* Returns true if the mount's daemon runs in this mount namespace. A concurrent upgrade may have
  * replaced the daemon since it was queried. */
-static bool upgrade_is_local(const struct zc_mounted *m)
+static bool upgrade_is_local(const struct zc_mnts *mnts, const struct zc_mounted *m)
 {
     for (pid_t pid = m->pid; !zc_proc_shares(pid, "mnt");) {
-        zc_automnts struct zc_mnts mnts = {0};
-        zc_automounted struct zc_mounted now = {0};
-        if (upgrade_query(m->at, &mnts, &now) < 0 || now.pid == pid)
+        zc_autosuccessor struct zc_successor next = {.pidfd = -1};
+        if (!zc_successor_find(mnts, m->mnt, pid, 0, &next))
             return false;
-        pid = now.pid;
+        pid = next.pid;
     }
     return true;
 }
 
 /* Requests the upgrade. Returns 1 if a new daemon has taken over, 0 if the daemon already runs that
  * executable, or a negative errno. */
-static int upgrade_request(const struct zc_mounted *m, const struct zc_cli *c, struct zc_error *err)
+static int upgrade_request(const struct zc_mnts *mnts, const struct zc_mounted *m,
+                           const struct zc_cli *c, struct zc_error *err)
 {
-    if (!upgrade_is_local(m))
+    if (!upgrade_is_local(mnts, m))
         return zc_error_set(err, -EOPNOTSUPP,
                             "process %d serves it in another container or mount namespace: run "
                             "'zcache upgrade' there",
@@ -105,9 +89,11 @@ static int upgrade_request(const struct zc_mounted *m, const struct zc_cli *c, s
         return zc_error_set(err, -EOPNOTSUPP,
                             "this release cannot be replaced while it is mounted: unmount and "
                             "mount again");
-    /* A request that could not be sent looks like a timeout if the successor already listens. */
-    bool unsent = !v && err->code == -ETIMEDOUT && zc_client_pid(m->socket, NULL) != m->pid;
-    bool cut = !v && (err->code == -ECONNRESET || unsent) && upgrade_took_over(m);
+    /* The old daemon may exit before its response, and be killed before its successor listens. A
+     * request that could not be sent looks like a timeout if the successor already listens. */
+    bool cut = !v && (err->code == -ECONNRESET || err->code == -ETIMEDOUT) &&
+               zc_successor_find(mnts, m->mnt, m->pid,
+                                 err->code == -ECONNRESET ? UPGRADE_OTHER_NS : 0, NULL);
     return v || cut ? !zc_json_flag(v, "current") : err->code;
 }
 
@@ -129,9 +115,10 @@ static void upgrade_warn_of_lost_sources(const struct zc_mounted *before, const 
     }
 }
 
-static int upgrade_one(const struct zc_mounted *m, const struct zc_cli *c)
+static int upgrade_one(const struct zc_mnts *mnts, const struct zc_mounted *m,
+                       const struct zc_cli *c)
 {
-    zc_automnts struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts reread = {0};
     zc_automounted struct zc_mounted now = {0};
     struct zc_error err = {0};
     char was[80], is[80];
@@ -139,11 +126,11 @@ static int upgrade_one(const struct zc_mounted *m, const struct zc_cli *c)
         return zc_cli_fail(ZC_EXIT_FAIL, "%s: %s", m->at, m->err.text);
     upgrade_release(m->v, was);
     int64_t began = zc_now_ns();
-    int r = upgrade_request(m, c, &err);
+    int r = upgrade_request(mnts, m, c, &err);
     double seconds = (double)(zc_now_ns() - began) / 1e9;
     if (r < 0)
         return zc_cli_fail(ZC_EXIT_FAIL, "%s: still %s: %s", m->at, was, err.text);
-    if (r > 0 && upgrade_query(m->at, &mnts, &now) < 0)
+    if (r > 0 && upgrade_query(m->at, &reread, &now) < 0)
         return zc_cli_fail(ZC_EXIT_FAIL, "%s: the new daemon does not answer: %s", m->at,
                            now.err.text);
     if (r > 0)
@@ -166,7 +153,7 @@ static int upgrade_all(struct zc_cli *c)
         return status;
     for (size_t i = 0; i < l.n; i++) {
         if (l.m[i].at != l.m[i].socket)
-            status = ZC_MAX(status, upgrade_one(&l.m[i], c));
+            status = ZC_MAX(status, upgrade_one(&l.mnts, &l.m[i], c));
     }
     if (l.n == 0)
         zc_mounted_none(l.others);
@@ -184,8 +171,8 @@ int zc_cmd_upgrade(struct zc_cli *c)
         zc_automnts struct zc_mnts mnts = {0};
         zc_automounted struct zc_mounted m = {0};
         upgrade_query(c->args.pos[i], &mnts, &m);
-        status =
-            ZC_MAX(status, m.v ? upgrade_one(&m, c) : zc_cli_fail(ZC_EXIT_FAIL, "%s", m.err.text));
+        status = ZC_MAX(status, m.v ? upgrade_one(&mnts, &m, c)
+                                    : zc_cli_fail(ZC_EXIT_FAIL, "%s", m.err.text));
     }
     return c->args.n_pos ? status : upgrade_all(c);
 }

@@ -5,6 +5,7 @@
 #include "cli/cli.h"
 #include "control/client/client.h"
 #include "control/client/pod.h"
+#include "control/client/successor.h"
 #include "cli/paths.h"
 #include "cli/progress.h"
 
@@ -39,6 +40,7 @@ const struct zc_opt_table zc_warm_table = {warm_rows, ZC_ARRAY_SIZE(warm_rows)};
 
 struct warm_view {
     struct zc_cli *c;
+    const struct zc_mnts *mnts;
     struct zc_path_group *groups;
     struct warm_job *jobs; /* of each group */
     size_t n;
@@ -188,12 +190,15 @@ static void warm_restart(struct zc_path_group *g, struct warm_job *j)
 
 /* Has another daemon taken the mount over (zcache-upgrade(1))? It gets the list, too; what is
    cached costs it nothing. */
-static bool warm_moved(struct zc_path_group *g, struct warm_job *j, int result)
+static bool warm_moved(const struct zc_mnts *mnts, struct zc_path_group *g, struct warm_job *j,
+                       int result)
 {
+    zc_autosuccessor struct zc_successor next = {.pidfd = -1};
     bool cut = result == -ECONNRESET || (result == 0 && !j->now.finished);
-    pid_t pid = cut ? zc_client_pid(g->socket, NULL) : 0;
-    if (pid == 0 || pid == j->pid)
+    if (!cut || !zc_successor_find(mnts, g->mnt, j->pid, 0, &next))
         return false;
+    free(g->socket);
+    g->socket = zc_steal_ptr(&next.socket);
     warm_restart(g, j);
     return true;
 }
@@ -240,7 +245,7 @@ static bool warm_round(struct warm_view *w, struct zc_call *calls, struct zc_err
     for (size_t i = 0; i < w->n; i++) {
         free((char *)calls[i].body);
         if (!calls[i].socket || *w->stop || warm_postponed(w, i, &calls[i]) ||
-            warm_moved(&w->groups[i], &w->jobs[i], calls[i].result) || err->code)
+            warm_moved(w->mnts, &w->groups[i], &w->jobs[i], calls[i].result) || err->code)
             continue;
         if (calls[i].result < 0)
             *err = calls[i].err;
@@ -312,6 +317,7 @@ static int warm_run(struct zc_cli *c, struct zc_paths *p, int64_t started_ns)
     zc_autofree struct zc_call *calls = calloc(p->n, sizeof(*calls));
     zc_autobuf struct zc_buf b = {0};
     struct warm_view w = {.c = c,
+                          .mnts = &p->mnts,
                           .groups = p->groups,
                           .jobs = jobs,
                           .n = p->n,

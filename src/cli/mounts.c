@@ -132,7 +132,7 @@ static int mounted_add(struct zc_mounted_list *l, struct zc_mounted m)
 /* Adds a zcache mount from the mount table, unless it belongs to another user. */
 static int mounted_seen(struct zc_mounted_list *l, const struct zc_mnt *mnt)
 {
-    struct zc_mounted m = {.at = mnt->point, .source = mnt->source};
+    struct zc_mounted m = {.mnt = mnt, .at = mnt->point, .source = mnt->source};
     if (!mnt->ours || zc_mnts_at(&l->mnts, mnt->point) != mnt || strcmp(mnt->root, "/") != 0)
         return 0;
     m.socket = zc_target_socket(&l->mnts, mnt, &m.err);
@@ -221,7 +221,7 @@ int zc_mounted_query_paths(char *const *paths, long timeout_ms, struct zc_mounte
 int zc_mounted_query_one(const struct zc_mnts *mnts, const struct zc_mnt *mnt, long timeout_ms,
                          struct zc_mounted *m)
 {
-    *m = (struct zc_mounted){.at = mnt->point, .source = mnt->source};
+    *m = (struct zc_mounted){.mnt = mnt, .at = mnt->point, .source = mnt->source};
     m->socket = zc_target_socket(mnts, mnt, &m->err);
     int r = mounted_run(m, 1, timeout_ms, &m->err);
     return r == 0 && m->state != ZC_MOUNT_SERVING ? m->err.code : r;

@@ -18,6 +18,7 @@ enum zc_mount_state {
 extern const char *const zc_mount_states[];
 
 struct zc_mounted {
+    const struct zc_mnt *mnt; /* in the queried mount table; NULL if it is not visible here */
     const char *at;     /* the mount point; equal to `socket` if the mount is not visible here */
     const char *source; /* the source as listed in the mount table */
     char *socket;       /* the control socket, or NULL */

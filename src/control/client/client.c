@@ -239,8 +239,8 @@ static bool client_is_query(const struct zc_call *c)
     return !c->body;
 }
 
-/* Sends a query once more if its connection broke although a daemon listens on the socket. After a
- * handover, the old daemon exits without finishing its requests. Returns true if it was sent. */
+/* Sends a query once more if its connection broke. After a handover, the old daemon exits without
+ * finishing its requests. Returns true if it was sent. */
 static bool client_repeat(CURLM *multi, struct zc_call *c, CURLcode code)
 {
     struct client_priv *p = c->priv;
@@ -248,8 +248,7 @@ static bool client_repeat(CURLM *multi, struct zc_call *c, CURLcode code)
                  code == CURLE_RECV_ERROR || code == CURLE_GOT_NOTHING ||
                  code == CURLE_PARTIAL_FILE;
     bool delivered = p->status && (c->line || c->bytes);
-    if (!broke || delivered || p->repeated || !client_is_query(c) || zc_pod_is_socket(c->socket) ||
-        zc_client_pid(c->socket, NULL) == 0)
+    if (!broke || delivered || p->repeated || !client_is_query(c) || zc_pod_is_socket(c->socket))
         return false;
     p->repeated = true;
     p->status = 0;

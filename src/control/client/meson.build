@@ -8,6 +8,7 @@ client_lib = static_library('zc_client',
   'place.c',
   'pod.c',
   'servers.c',
+  'successor.c',
   'target.c',
   'unlinked_socket.c',
   include_directories: inc, dependencies: [base_dep, curl_dep, jansson_dep])

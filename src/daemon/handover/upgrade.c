@@ -72,6 +72,13 @@ static int upgrade_go(struct zc_predecessor *p, struct zc_upgrade_process *proce
     return r;
 }
 
+/* A handover would cut a drain off, and the new daemon would not know that it is to stop. */
+static int upgrade_check_staying(struct zc_daemon *d, struct zc_error *err)
+{
+    bool ending = !zc_daemon_is_serving(d) || d->stop;
+    return ending ? zc_error_set(err, -ECANCELED, "the mount is ending") : 0;
+}
+
 static int upgrade_try(struct zc_predecessor *p, const char *program, int64_t timeout_ns,
                        struct zc_error *err)
 {
@@ -88,6 +95,8 @@ static int upgrade_try(struct zc_predecessor *p, const char *program, int64_t ti
         r = upgrade_listen(p, &process, text, err);
     if (r == 0 && strcmp(text, ready) != 0)
         r = upgrade_incompatible(text, err);
+    if (r == 0 && !p->given)
+        r = upgrade_check_staying(p->d, err);
     if (r == 0)
         r = zc_predecessor_give(p, err);
     if (r == 0)
@@ -176,9 +185,9 @@ static int upgrade_locked(struct zc_daemon *d, const char *program, int64_t time
     zc_assert_locked(&d->upgrading);
     if (d->replaced) /* a concurrent upgrade has already done the work */
         return 0;
-    if (!zc_daemon_is_serving(d))
-        return zc_error_set(err, -ECANCELED, "the mount is ending");
-    int r = zc_upgrade_memory(err);
+    int r = upgrade_check_staying(d, err);
+    if (r == 0)
+        r = zc_upgrade_memory(err);
     if (r < 0)
         return r;
     if (pthread_rwlock_trywrlock(&d->changing) != 0)

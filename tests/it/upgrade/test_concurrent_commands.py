@@ -2,6 +2,7 @@
 """Commands that have reached a daemon when an upgrade replaces it."""
 
 import contextlib
+import copy
 import json
 import subprocess
 from pathlib import Path
@@ -9,6 +10,8 @@ from pathlib import Path
 import pytest
 from servers.filterproxy import FilterProxy
 from support.filtered_bucket import Bucket
+from support.loopback import Nodes
+from support.releases import RELEASE_0_9, release_binary
 from support.upgrade import fill, upgrade
 from support.zcache import mounts_below, wait_for
 
@@ -43,6 +46,14 @@ def mount(zc, work):
     m = zc.mount(fill(work, {"file": 100_000})[0])
     m.read("file")
     return m
+
+
+@pytest.fixture(params=[None, RELEASE_0_9])
+def either(request, zc):
+    """A copy of `zc` that runs this build or the last release."""
+    other = copy.copy(zc)
+    other.binary, other.place = release_binary(request.param) if request.param else zc.binary, zc.place
+    return other
 
 
 def test_the_successor_reports_the_status(mount):
@@ -85,3 +96,58 @@ def test_an_unmount_waits_for_the_uploads_of_the_successor(zc, stores, new_bucke
             assert command.wait() == 0, told
             assert bucket.get("saved") == b"data"
         m.ended()
+
+
+def test_the_socket_has_a_listener_while_it_is_replaced(zc, either, work):
+    m = zc.mount(fill(work, {"file": 1})[0], env={"LD_PRELOAD": zc.preload("pause_at"), "ZC_PAUSE_AT": work})
+    control = Path(work, "listen")
+    control.touch()
+    with subprocess.Popen([zc.binary, "upgrade", "--program", zc.binary, m.path], env=zc.env) as command:
+        try:
+            wait_for(lambda: control.stat().st_size, message="the new daemon did not reach listen")
+            during = either.run("status", "--json", m)
+        finally:
+            control.unlink()
+    previous, m.pid = m.pid, json.loads(either.ok("status", "--json", m).stdout)["pid"]
+    assert command.returncode == 0 and m.pid != previous
+    assert during.returncode == 0 and json.loads(during.stdout)["pid"] == previous, during.stderr
+    either.ok("umount", "--drain", m)
+    m.ended()
+
+
+@pytest.mark.parametrize("call", ["GET", "signal"])
+def test_a_drain_goes_to_the_successor(zc, either, work, call):
+    m = either.mount(fill(work, {"file": 1})[0])
+    m.zc = zc
+    with overtaken(m, call, "umount", "--drain", m.path) as command:
+        output_of(command)
+    m.ended()
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("idle_clock")
+def test_an_upgrade_does_not_cut_a_drain_off(zc, either, work):
+    """The old daemon pauses before it asks the other node to fetch its data. This build refuses the upgrade, and
+    the command drains the successor of the last release."""
+    source, content = fill(work, {f"d/{i}": 10_000 for i in range(40)})
+    stays = Nodes(zc).start(1, source)
+    leaves = Nodes(either).start(2, source, env={"LD_PRELOAD": zc.preload("pause_at"), "ZC_PAUSE_AT": work})
+    leaves.zc = zc
+    Nodes.meet(stays, leaves)
+    zc.ok("warm", "--cluster", stays)
+    downloads = stays.requests()["gets"]
+    assert downloads < len(content)
+    control = Path(work, "POST")
+    control.touch()
+    with subprocess.Popen([zc.binary, "umount", "--drain", leaves.path], env=zc.env, stderr=subprocess.PIPE,
+                          text=True) as command:
+        try:
+            wait_for(lambda: control.stat().st_size, message="the daemon did not begin to drain")
+            upgraded = zc.run("upgrade", "--program", zc.binary, leaves)
+        finally:
+            control.unlink()
+        output_of(command)
+    assert "the mount is ending" in upgraded.stderr if either.binary == zc.binary else "took over" in upgraded.stdout
+    leaves.ended()
+    assert all(stays.read(name) == data for name, data in content.items())
+    assert stays.requests()["gets"] == downloads
