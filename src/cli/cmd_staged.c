@@ -203,7 +203,7 @@ static int directory_report(const char *dir, const struct directory_job *job, st
         printf("%zu of %zu rename%s remain%s unfinished\n", unfinished, renames, zc_plural(renames),
                unfinished == 1 ? "s" : "");
     unsent_warn(&after);
-    bool idle = done == 0 && renames == 0 && after.n && unsent_count(&after.dirs[0]);
+    bool idle = done == 0 && renames == 0 && after.n && zc_unsent_count(&after.dirs[0], NULL);
     return missed || idle ? ZC_EXIT_FAIL : job->status;
 }
 

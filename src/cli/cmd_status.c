@@ -158,7 +158,7 @@ static size_t status_left_behind(const struct zc_unsent *unmounted)
     size_t n = 0;
     for (size_t i = 0; i < unmounted->n; i++) {
         if (!unmounted->dirs[i].in_use)
-            n += unsent_count(&unmounted->dirs[i]);
+            n += zc_unsent_count(&unmounted->dirs[i], NULL);
     }
     return n;
 }
@@ -251,7 +251,7 @@ static void status_unsent(const struct zc_mounted_list *all)
     size_t n = 0;
     unsent_find_unserved(NULL, all, &unsent, NULL);
     for (size_t i = 0; i < unsent.n; i++)
-        n += json_array_size(unsent.dirs[i].files) + unsent_count(&unsent.dirs[i]);
+        n += json_array_size(unsent.dirs[i].files) + zc_unsent_count(&unsent.dirs[i], NULL);
     if (all->n && n)
         putchar('\n');
     unsent_print_all(&unsent);

@@ -262,15 +262,13 @@ static int umount_ended(const struct umount_job *j)
         zc_text_format("%s" ZC_STAGING_SUFFIX, zc_json_text(j->status, "cache.dir"));
     if (cache_dir && dir && json_object_get(j->status, "stage"))
         zc_unsent_read(dir, &left, NULL);
-    size_t n = left.n ? unsent_count_files(left.dirs[0].files) : 0;
-    if (n == 0)
+    struct zc_unsent_tally tally = {0};
+    struct zc_error err = {0};
+    if (left.n)
+        zc_unsent_count_files(left.dirs[0].files, &tally);
+    if (zc_unsent_verdict(&tally, cache_dir, &err) == 0)
         return ZC_EXIT_OK;
-    return zc_cli_fail_line(
-        ZC_EXIT_FAIL,
-        "'%s' is unmounted, but the store does not have %zu file%s that "
-        "applications wrote; 'zcache cache list --cache-dir %s' shows the staged "
-        "files",
-        j->point, n, n == 1 ? "" : "s", cache_dir);
+    return zc_cli_fail_line(ZC_EXIT_FAIL, "'%s' is unmounted, but %s", j->point, err.text);
 }
 
 /* Adds the unmounted instances in the mount's cache directory to `all`. If the daemon has not named

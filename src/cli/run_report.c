@@ -80,6 +80,7 @@ static void report_omit_old_fragments(const struct run_report *report, json_t *f
 static bool report_check_staging(const struct run_report *report)
 {
     zc_autounsent struct zc_unsent left = {0};
+    struct zc_unsent_tally tally = {0};
     struct zc_error err = {0};
     if (zc_unsent_read(report->staging_dir, &left, &err) < 0) {
         zc_cli_fail(0, "%s", err.text);
@@ -90,7 +91,8 @@ static bool report_check_staging(const struct run_report *report)
     left.dirs[0].in_use = false; /* an exiting daemon may still hold the lock */
     unsent_warn(&left);
     report_omit_old_fragments(report, left.dirs[0].files);
-    if (unsent_count(&left.dirs[0]) == 0)
+    zc_unsent_count(&left.dirs[0], &tally);
+    if (zc_unsent_verdict(&tally, NULL, NULL) == 0)
         return true;
     zc_cli_fail(0, "the store does not have all files that were written to '%s'", report->point);
     return false;

@@ -29,14 +29,6 @@ static void listing_free(struct staged_listing *l)
     zc_unsent_free(&l->others);
 }
 
-static size_t listing_count_others(const struct staged_listing *l)
-{
-    size_t n = 0;
-    for (size_t i = 0; i < l->others.n; i++)
-        n += unsent_count(&l->others.dirs[i]);
-    return n;
-}
-
 /* Classifies the files if their daemon is too old for that, and returns true in that case. */
 static bool listing_classify_legacy(json_t *files)
 {
@@ -103,9 +95,16 @@ static void listing_warn_of_losses(const json_t *reply, const char *mount)
                     "first");
 }
 
-static size_t listing_count_lost_writes(const struct staged_listing *l)
+/* Returns 0 if the store has all files, as zc_unsent_verdict does. */
+static int listing_verdict(const struct staged_listing *l, struct zc_error *err)
 {
-    return json_array_size(json_object_get(l->reply, "lost_writes"));
+    struct zc_unsent_tally tally = {.lost_writes =
+                                        json_array_size(json_object_get(l->reply, "lost_writes")),
+                                    .incomplete = l->incomplete};
+    zc_unsent_count_files(json_object_get(l->reply, "files"), &tally);
+    for (size_t i = 0; i < l->others.n; i++)
+        zc_unsent_count(&l->others.dirs[i], &tally);
+    return zc_unsent_verdict(&tally, NULL, err);
 }
 
 /* Adds the members of one array in a mount's reply to the listing, each with its "mountpoint". */
@@ -157,7 +156,7 @@ static void listing_doubt_unlisted(const char *cache_dir, uid_t owner, const jso
                 "be read; see the log",
                 dir->path);
         }
-        if (own || !dir->in_use || dir->owner != owner || unsent_count(dir) == 0)
+        if (own || !dir->in_use || dir->owner != owner || zc_unsent_count(dir, NULL) == 0)
             continue;
         if (!queried)
             zc_mounted_query(STAGED_ASK_MS, &mounts, &(struct zc_error){0});
@@ -192,9 +191,7 @@ static int list_mount(struct zc_cli *c, const char *mount, struct staged_listing
         return 0;
     listing_print_files(files);
     if (json_array_size(files) == 0)
-        puts(l->incomplete || listing_count_others(l) || listing_count_lost_writes(l)
-                 ? "this mount lists no staged files"
-                 : STAGED_NONE);
+        puts(listing_verdict(l, NULL) < 0 ? "this mount lists no staged files" : STAGED_NONE);
     unsent_advise(files, mount, legacy);
     listing_warn_of_losses(l->reply, mount);
     unsent_warn(&l->others);
@@ -217,9 +214,9 @@ static void listing_print_others(const struct staged_listing *l, json_t *searche
     const json_t *value;
     size_t n = json_array_size(json_object_get(l->reply, "files"));
     for (size_t i = 0; i < l->others.n; i++)
-        n += json_array_size(l->others.dirs[i].files) + unsent_count(&l->others.dirs[i]);
+        n += json_array_size(l->others.dirs[i].files);
     unsent_print_all(&l->others);
-    if (n || l->incomplete || listing_count_lost_writes(l))
+    if (n || listing_verdict(l, NULL) < 0)
         return;
     fputs(STAGED_NONE, stdout);
     json_object_foreach(searched, cache_dir, value)
@@ -328,7 +325,6 @@ int staged_list(struct zc_cli *c, const char *word, const char *dir)
         r = list_machine(c, &l);
     if (r < 0)
         return r;
-    size_t n = unsent_count_files(json_object_get(l.reply, "files")) + listing_count_others(&l);
     if (c->json) {
         unsent_add_json(&l.others, l.reply);
         if (l.incomplete)
@@ -336,18 +332,5 @@ int staged_list(struct zc_cli *c, const char *word, const char *dir)
         zc_cli_json(l.reply);
     }
     fflush(stdout);
-    size_t renames = 0;
-    for (size_t i = 0; i < l.others.n; i++)
-        renames += json_array_size(l.others.dirs[i].renames);
-    n -= renames;
-    if (c->check && renames && n == 0)
-        return zc_cli_fail(ZC_EXIT_FAIL, "the rename of a directory is unfinished");
-    if (c->check && n)
-        return zc_cli_fail(ZC_EXIT_FAIL, "the store does not have %zu staged file%s", n,
-                           n == 1 ? "" : "s");
-    if (c->check && listing_count_lost_writes(&l))
-        return zc_cli_fail(ZC_EXIT_FAIL, "the store lacks writes that have failed");
-    if (c->check && l.incomplete)
-        return zc_cli_fail(ZC_EXIT_FAIL, "the store may lack staged files that cannot be listed");
-    return ZC_EXIT_OK;
+    return c->check ? listing_verdict(&l, &c->err) : ZC_EXIT_OK;
 }

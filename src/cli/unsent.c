@@ -145,16 +145,6 @@ static size_t unsent_count_state(const json_t *files, enum zc_unsent_state state
     return n;
 }
 
-size_t unsent_count_files(const json_t *files)
-{
-    return json_array_size(files) - unsent_count_state(files, ZC_UNSENT_SUPERSEDED);
-}
-
-size_t unsent_count(const struct zc_unsent_dir *dir)
-{
-    return unsent_count_files(dir->files) + dir->unreadable + json_array_size(dir->renames);
-}
-
 /* `place` is a mount point or a staging directory. */
 static void print_command(FILE *to, const char *verb, const char *place, const char *arguments)
 {
@@ -268,7 +258,7 @@ static void print_remedies(FILE *to, const struct zc_unsent_dir *dir)
               "later release. ID.data has the contents.\n",
               to);
     }
-    if (unsent_count(dir) && dir->owner != geteuid())
+    if (zc_unsent_count(dir, NULL) && dir->owner != geteuid())
         fprintf(to, "  Run such commands as user %u.\n", (unsigned)dir->owner);
 }
 
@@ -282,7 +272,7 @@ void unsent_print_remedies(FILE *to, const struct zc_unsent_dir *dir)
 
 static void print_origin(FILE *to, const struct zc_unsent_dir *dir)
 {
-    size_t renames = json_array_size(dir->renames), n = unsent_count(dir) - renames;
+    size_t renames = json_array_size(dir->renames), n = zc_unsent_count(dir, NULL) - renames;
     fputs("an earlier mount", to);
     if (dir->mountpoint) {
         fputs(" at ", to);
@@ -336,7 +326,7 @@ void unsent_print_all(const struct zc_unsent *all)
 static void warn_of_dir(const struct zc_unsent_dir *dir)
 {
     const char *source = "";
-    size_t n = unsent_count_files(dir->files), shown = 0;
+    size_t n = zc_unsent_count_files(dir->files, NULL), shown = 0;
     fputs("zcache: warning: ", stderr);
     print_origin(stderr, dir);
     for (size_t i = 0; i < json_array_size(dir->files) && shown < UNSENT_WARN_FILES; i++) {
@@ -363,7 +353,7 @@ void unsent_warn(const struct zc_unsent *all)
 {
     fflush(stdout);
     for (size_t i = 0; i < all->n; i++) {
-        if (!all->dirs[i].in_use && unsent_count(&all->dirs[i]))
+        if (!all->dirs[i].in_use && zc_unsent_count(&all->dirs[i], NULL))
             warn_of_dir(&all->dirs[i]);
     }
 }
@@ -373,7 +363,7 @@ void unsent_add_json(const struct zc_unsent *all, json_t *to)
     json_auto_t *list = json_array();
     for (size_t i = 0; i < all->n; i++) {
         const struct zc_unsent_dir *dir = &all->dirs[i];
-        if (dir->in_use || (!json_array_size(dir->files) && !unsent_count(dir)))
+        if (dir->in_use || (!json_array_size(dir->files) && !zc_unsent_count(dir, NULL)))
             continue;
         /* Scripts that search the JSON text for pending uploads skip the files with "left". */
         json_auto_t *files = json_deep_copy(dir->files);

@@ -18,12 +18,6 @@ char *unsent_cache_dir_of(const json_t *status);
 /* Prints one line with a file's ID, size, age, path and error. */
 void unsent_print_file(FILE *to, const json_t *file);
 
-/* Returns the number of files in a JSON list that are not superseded. */
-size_t unsent_count_files(const json_t *files);
-/* Returns the number of files in the directory that the store lacks, including unreadable records
- * and unfinished renames. */
-size_t unsent_count(const struct zc_unsent_dir *dir);
-
 /* Prints to stderr what the user can do about the classified files of a running mount. `legacy`: its
  * daemon precedes 0.8.0, and retries files only by ID. */
 void unsent_advise(const json_t *files, const char *mount, bool legacy);

@@ -19,6 +19,7 @@
 #include "daemon/sources/source_startup.h"
 #include "daemon/staging/staged.h"
 #include "daemon/staging/staging_dir.h"
+#include "daemon/staging/unsent.h"
 #include "daemon/status/status.h"
 
 #include "base/buf.h"
@@ -680,12 +681,12 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
     daemon_was_removed();
     zc_signals_end(&d);
     zc_log_flush_suppressed(true);
-    if (r == 0 && d.unsent)
-        r = zc_error_set(
-            err, -EIO,
-            "%s: the store does not have %u file%s that applications wrote; 'zcache staged list "
-            "--cache-dir %s' shows them, and the 'zcache staged retry' command that uploads them",
-            cfg->mountpoint, d.unsent, d.unsent == 1 ? "" : "s", cfg->cache_dir);
+    struct zc_error unsent = {0};
+    if (r == 0 && zc_unsent_verdict(&(struct zc_unsent_tally){.files = d.unsent}, cfg->cache_dir,
+                                    &unsent) < 0)
+        r = zc_error_set(err, unsent.code,
+                         "%s: %s, and the 'zcache staged retry' command that uploads them",
+                         cfg->mountpoint, unsent.text);
     if (r == 0 && d.losses.code)
         r = zc_error_set(err, d.losses.code, "%s", d.losses.text);
     daemon_destroy(&d);

@@ -21,6 +21,7 @@
 #include "daemon/sources/source_record.h"
 #include "daemon/staging/staged.h"
 #include "daemon/staging/staging_dir.h"
+#include "daemon/staging/unsent.h"
 
 #include "backend/layers/layers.h"
 #include "backend/manifest.h"
@@ -606,14 +607,14 @@ static int source_check_unsent(struct zc_daemon *d, const struct zc_daemon_sourc
         return zc_error_set(err, r,
                             "/%.300s is removed, but its staged files cannot be counted: %s",
                             s->plan->at, strerror(-r));
-    if (count.n == 0)
+    struct zc_error unsent = {0};
+    if (zc_unsent_verdict(&(struct zc_unsent_tally){.files = count.n}, d->cfg->cache_dir,
+                          &unsent) == 0)
         return 0;
-    return zc_error_set(
-        err, -EIO,
-        "/%.300s is removed, but the store does not have %u file%s that "
-        "applications wrote; 'zcache staged list' shows them, and adding the source "
-        "again with the same credential options resumes the uploads",
-        s->plan->at, count.n, count.n == 1 ? "" : "s");
+    return zc_error_set(err, unsent.code,
+                        "/%.300s is removed, but %s, and adding the source again with the same "
+                        "credential options resumes the uploads",
+                        s->plan->at, unsent.text);
 }
 
 int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, struct zc_error *err)

@@ -77,6 +77,22 @@ int zc_unsent_scan_unmounted(const char *cache_dir, uid_t owner, struct zc_unsen
  * all users. */
 int zc_unsent_scan(const char *cache_dir, struct zc_unsent *all, struct zc_error *err);
 
+/* The changes that the store lacks. Initialize it to zero. */
+struct zc_unsent_tally {
+    size_t files;               /* without superseded fragments */
+    size_t unreadable, renames; /* as in struct zc_unsent_dir */
+    size_t lost_writes;
+    bool incomplete; /* there may be staged files that could not be listed */
+};
+/* These add a JSON list of files, or all contents of a directory, and return the number added. `to`
+ * may be NULL. */
+size_t zc_unsent_count_files(const json_t *files, struct zc_unsent_tally *to);
+size_t zc_unsent_count(const struct zc_unsent_dir *dir, struct zc_unsent_tally *to);
+/* Returns 0 if the store has all files, or -EIO with a message. That names the command which lists
+ * the files in `cache_dir`; pass NULL if the user has just seen them. */
+int zc_unsent_verdict(const struct zc_unsent_tally *tally, const char *cache_dir,
+                      struct zc_error *err);
+
 struct zc_unsent_request {
     const char *dir;     /* the absolute path of a staging directory of this user */
     char *const *ids;    /* NULL-terminated */

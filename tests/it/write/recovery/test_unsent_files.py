@@ -7,6 +7,7 @@ import glob
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 
@@ -144,7 +145,8 @@ def test_an_unmount_waits_for_every_upload(zc, proxy, new_bucket, stage, mark):
 
 def end_by_command(zc, m):
     said = zc.fails("umount", m.path, words="the store does not have 2 files", status=1).stderr
-    assert "cache list --cache-dir " + m.cache in said
+    advice = shlex.split(re.search(r"'zcache (staged list --cache-dir .*)' shows them", said)[1])
+    assert "2 files that the store does not have" in zc.ok(*advice).stdout
 
 
 def end_by_signal(zc, m):
