@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The supervisor's side of the supervisor protocol. The socket has an abstract name, so a killed
  * supervisor leaves no file. Such a name has no permissions, so both sides check the peer's user. */
-#include "cli/run_daemons.h"
+#include "cli/run/daemons.h"
 
 #include "base/fd_message.h"
 #include "control/client/job.h"

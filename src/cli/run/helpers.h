@@ -4,7 +4,7 @@
 #ifndef ZC_CLI_RUN_HELPERS_H
 #define ZC_CLI_RUN_HELPERS_H
 
-#include "cli/run_orphans.h"
+#include "cli/run/orphans.h"
 
 /* Initialize it to zero. */
 struct run_helpers {

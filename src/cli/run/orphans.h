@@ -5,7 +5,7 @@
 #define ZC_CLI_RUN_ORPHANS_H
 
 #include "base/buf.h"
-#include "cli/run_daemons.h"
+#include "cli/run/daemons.h"
 
 #include <sys/signalfd.h>
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The mount point of `zcache run`. The bare directory is read through a descriptor that predates the
  * mount, because its path may lead into this mount or into that of a later job. */
-#include "cli/run_point.h"
+#include "cli/run/point.h"
 
 #include "base/mountinfo.h"
 #include "base/plural.h"

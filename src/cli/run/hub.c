@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The variables of the Hub's client for a mount with --hub-cache. The daemon names the sources,
  * because the option may come from a configuration file that can be read only once. */
-#include "cli/run_hub.h"
+#include "cli/run/hub.h"
 #include "cli/cli.h"
 
 #include "base/json.h"

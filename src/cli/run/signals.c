@@ -2,7 +2,7 @@
 /* The signals of `zcache run`. They are blocked instead of handled, which leaves the dispositions for
  * the command to inherit, and also works in process 1. The command stays in this process's group, so
  * the terminal and a shell's job control reach it directly. */
-#include "cli/run_signals.h"
+#include "cli/run/signals.h"
 
 #include <errno.h>
 #include <string.h>

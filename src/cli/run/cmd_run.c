@@ -6,11 +6,11 @@
  * (control/client/job.h). It sends no request to a live mount, so a signal can end each of its waits.
  */
 #include "cli/cli.h"
-#include "cli/run_daemons.h"
-#include "cli/run_helpers.h"
-#include "cli/run_hub.h"
-#include "cli/run_orphans.h"
-#include "cli/run_signals.h"
+#include "cli/run/daemons.h"
+#include "cli/run/helpers.h"
+#include "cli/run/hub.h"
+#include "cli/run/orphans.h"
+#include "cli/run/signals.h"
 #include "cli/upload_progress.h"
 
 #include "base/path.h"

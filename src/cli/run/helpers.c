@@ -8,7 +8,7 @@
  * it from a monitor. Only programs that are known to save nothing therefore get the signal. A helper
  * that is not recognized only delays the unmount by --linger.
  */
-#include "cli/run_helpers.h"
+#include "cli/run/helpers.h"
 
 #include "base/proc.h"
 #include "base/text.h"

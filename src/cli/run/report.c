@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The report at the end of `zcache run`. Counters start at zero with each daemon, so the report adds
  * up those of all daemons that have served the mount. */
-#include "cli/run_report.h"
+#include "cli/run/report.h"
 
 #include "base/plural.h"
 #include "base/units.h"

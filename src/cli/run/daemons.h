@@ -4,8 +4,8 @@
 #ifndef ZC_CLI_RUN_DAEMONS_H
 #define ZC_CLI_RUN_DAEMONS_H
 
-#include "cli/run_point.h"
-#include "cli/run_report.h"
+#include "cli/run/point.h"
+#include "cli/run/report.h"
 
 #define RUN_DAEMONS_MAX 8 /* at the same time; an upgrade has two */
 

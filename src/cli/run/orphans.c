@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The orphans of `zcache run`. They are found in /proc, because a launcher such as torchrun gives its
  * workers their own process groups. Every process of the job is, or descends from, such a child. */
-#include "cli/run_orphans.h"
+#include "cli/run/orphans.h"
 
 #include "base/proc.h"
 #include "base/text.h"
-#include "cli/run_signals.h"
+#include "cli/run/signals.h"
 
 #include <string.h>
 #include <sys/wait.h>
