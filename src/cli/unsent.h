@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The reports on staged files that `mount`, `umount`, `status`, `staged` and `cache` share. */
+/* The search for staged files, their remedies and the reports on them, which
+ * `mount`, `umount`, `status`, `staged` and `cache` share. */
 #ifndef ZC_CLI_UNSENT_H
 #define ZC_CLI_UNSENT_H
 
@@ -9,25 +10,15 @@
 
 #include <stdio.h>
 
+#define UNSENT_WARN_FILES 10 /* names in a warning */
+
+/* ------------------------------------------------------------------ unsent_search.c */
+
 /* Determines the cache directory as `zcache mount` does: `given`, or else ZCACHE_CACHE_DIR, or else
  * the default. The caller frees *out. Returns 0, or a negative errno with a message. */
 int unsent_cache_dir(const char *given, char **out, struct zc_error *err);
 /* Returns the cache directory in a daemon's status, which the caller frees, or NULL. */
 char *unsent_cache_dir_of(const json_t *status);
-
-/* Prints one line with a file's ID, size, age, path and error. */
-void unsent_print_file(FILE *to, const json_t *file);
-
-/* Prints to stderr what the user can do about the classified files of a running mount. `legacy`: its
- * daemon precedes 0.8.0, and retries files only by ID. */
-void unsent_advise(const json_t *files, const char *mount, bool legacy);
-/* Prints what the user can do about the files of a directory that is not in use. */
-void unsent_print_remedies(FILE *to, const struct zc_unsent_dir *dir);
-/* Prints all files to stdout, each with its source and its staging file, and then the remedies. */
-void unsent_print_all(const struct zc_unsent *all);
-/* Warns on stderr of each directory that is not in use and has unsent files, with the first names
- * and the remedies. */
-void unsent_warn(const struct zc_unsent *all);
 /* Adds the unmounted instances of `owner` in a cache directory, which may be NULL, to `all`. Prints
  * a warning and returns false if some cannot be read. */
 bool unsent_find(const char *cache_dir, uid_t owner, struct zc_unsent *all);
@@ -41,6 +32,23 @@ bool unsent_belongs_to(const struct zc_unsent_dir *dir, const json_t *status);
 /* Returns true if the staging directory is in use by one of the mounts that answer. */
 bool unsent_is_served(const struct zc_unsent_dir *dir, const struct zc_mounted_list *mounts);
 
+/* ------------------------------------------------------------------ unsent_advice.c */
+
+/* Prints to stderr what the user can do about the classified files of a running mount. `legacy`: its
+ * daemon precedes 0.8.0, and retries files only by ID. */
+void unsent_advise(const json_t *files, const char *mount, bool legacy);
+/* Prints what the user can do about the files of a directory that is not in use. */
+void unsent_print_remedies(FILE *to, const struct zc_unsent_dir *dir);
+
+/* ------------------------------------------------------------------ unsent_report.c */
+
+/* Prints one line with a file's ID, size, age, path and error. */
+void unsent_print_file(FILE *to, const json_t *file);
+/* Prints all files to stdout, each with its source and its staging file, and then the remedies. */
+void unsent_print_all(const struct zc_unsent *all);
+/* Warns on stderr of each directory that is not in use and has unsent files, with the first names
+ * and the remedies. */
+void unsent_warn(const struct zc_unsent *all);
 /* Adds the member "unmounted" to a JSON object, if a directory that is not in use has files. */
 void unsent_add_json(const struct zc_unsent *all, json_t *to);
 

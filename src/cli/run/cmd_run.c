@@ -8,6 +8,7 @@
 #include "cli/cli.h"
 #include "cli/run/daemons.h"
 #include "cli/run/helpers.h"
+#include "cli/run/hidden_output.h"
 #include "cli/run/hub.h"
 #include "cli/run/orphans.h"
 #include "cli/run/signals.h"
@@ -450,11 +451,11 @@ static int run_command(struct run *run)
 static int run_guard_point(struct run *run)
 {
     const char *point = run->daemons.report.point;
-    if (run_is_writable(run) && run_point_hides_output(point, run->arguments))
+    if (run_is_writable(run) && run_output_is_hidden(point, run->arguments))
         return RUN_EXIT_NO_MOUNT;
     run_point_hold(&run->daemons.point, point);
     if (run_is_writable(run))
-        run_point_watch(&run->daemons.point, point);
+        run_bare_watch(&run->daemons.bare, point);
     return ZC_EXIT_OK;
 }
 
@@ -491,7 +492,7 @@ static int run_job(struct run *run)
     bool saved = run_check_mount(run);
     run_unmount(run);
     saved &= run_report_check_saves(&run->daemons.report);
-    saved &= run_point_check_bare(&run->daemons.point, run->daemons.report.point);
+    saved &= run_bare_check(&run->daemons.bare, run->daemons.report.point);
     run_report_print_summary(&run->daemons.report);
     return status == ZC_EXIT_OK && !saved ? RUN_EXIT_UNSENT : status;
 }

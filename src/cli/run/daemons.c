@@ -35,7 +35,8 @@ void run_daemons_free(struct run_daemons *all)
         close(all->running[i].sock);
     if (all->listener >= 0)
         close(all->listener);
-    run_point_free(&all->point);
+    run_point_release(&all->point);
+    run_bare_free(&all->bare);
     run_report_free(&all->report);
 }
 
@@ -52,8 +53,8 @@ static bool daemons_receive(struct run_daemons *all, int sock)
             n = zc_fd_message_receive(sock, message, sizeof(message), fds);
         if (n < 0)
             return false;
-        if (message[0] == ZC_SUPERVISOR_BARE && n > 0 && all->point.bare < 0)
-            all->point.bare = fds[--n];
+        if (message[0] == ZC_SUPERVISOR_BARE && n > 0 && all->bare.fd < 0)
+            all->bare.fd = fds[--n];
         while (n > 0)
             close(fds[--n]);
         if (message[0] == ZC_SUPERVISOR_RELEASE) {

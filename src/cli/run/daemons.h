@@ -4,6 +4,7 @@
 #ifndef ZC_CLI_RUN_DAEMONS_H
 #define ZC_CLI_RUN_DAEMONS_H
 
+#include "cli/run/bare.h"
 #include "cli/run/point.h"
 #include "cli/run/report.h"
 
@@ -20,12 +21,13 @@ struct run_daemons {
     bool stopping;
     bool job_unmounts; /* a process of the job has announced an unmount */
     struct run_point point;
+    struct run_bare bare;
     struct run_report report;
 };
 
 #define RUN_DAEMONS_INIT                                                                           \
     {                                                                                              \
-        .listener = -1, .point = RUN_POINT_INIT                                                    \
+        .listener = -1, .point.mount = -1, .bare.fd = -1                                           \
     }
 
 /* Returns 0, or a negative errno with a message. Call run_daemons_free in either case. */
