@@ -8,12 +8,27 @@
 
 #include <gnutls/abstract.h>
 #include <gnutls/gnutls.h>
+#include <microhttpd.h>
 #include <pthread.h>
 
-struct MHD_Connection;
-struct MHD_Daemon;
-
 #define SERVER_IDLE_S 60 /* a connection without traffic for this long is closed */
+
+struct zc_server {
+    struct zc_server_config cfg;
+    struct zc_server_tls tls;
+    struct MHD_Daemon *mhd;     /* used if each connection has a dedicated thread */
+    struct server_loops *loops; /* used with shared threads (cfg.threads > 0) */
+    uint16_t port;
+    char *path; /* path of the Unix socket; NULL once it is unlinked */
+    dev_t dev;  /* identifies the socket file, to avoid unlinking a later server's socket */
+    ino_t ino;
+    _Atomic size_t bodies; /* total size of buffered request bodies */
+    _Atomic bool stopping;
+    pthread_mutex_t lock; /* protects the members below */
+    pthread_cond_t idle;
+    unsigned blocking;  /* threads that run blocking handlers */
+    unsigned streaming; /* threads that serve a partly transferred body or response */
+};
 
 /* listen.c: these return a listening socket, or a negative errno with a message. `name` identifies
  * the server in messages. */
@@ -26,7 +41,19 @@ int server_listen_tcp(const struct sockaddr *bind_to, const char *name, uint16_t
 void server_cert_present(struct zc_server_cert *c, gnutls_session_t session,
                          gnutls_pcert_st **chain, unsigned *n_chain, gnutls_privkey_t *key);
 
-/* server.c: registers a blocking thread, which the server's shutdown waits for. Returns false if
+/* dispatch.c: the callbacks of libmicrohttpd and GnuTLS. `cls` is the server. */
+void server_connection_event(void *cls, struct MHD_Connection *conn, void **context,
+                             enum MHD_ConnectionNotificationCode what);
+int server_certificate(gnutls_session_t session, const gnutls_datum_t *authorities, int n,
+                       const gnutls_pk_algorithm_t *algorithms, int n_algorithms,
+                       gnutls_pcert_st **chain, unsigned *n_chain, gnutls_privkey_t *key);
+void *server_line(void *cls, const char *target, struct MHD_Connection *conn);
+enum MHD_Result server_request(void *cls, struct MHD_Connection *conn, const char *url,
+                               const char *method, const char *version, const char *upload,
+                               size_t *upload_size, void **con_cls);
+void server_completed(void *cls, struct MHD_Connection *conn, void **con_cls,
+                      enum MHD_RequestTerminationCode why);
+/* Registers a blocking thread, which the server's shutdown waits for. Returns false if
  * the server is shutting down or has reached its limit of blocking threads. `streaming` marks a
  * thread that serves a partly transferred request body or response; only the number of connections
  * limits such threads. */
