@@ -10,7 +10,7 @@
 
 #include "base/host.h"
 #include "base/mount.h"
-#include "base/proc.h"
+#include "base/mountinfo.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -86,32 +86,23 @@ void zc_fuse_device_number(struct zc_fuse *f, unsigned *major, unsigned *minor)
    again, a look at the path waits for the new mount, which waits for our end. */
 static bool point_listed(unsigned of_major, unsigned of_minor)
 {
-    zc_autofree char *all = zc_proc_text("/proc/self/mountinfo");
-    unsigned major, minor;
+    zc_autofree char *all = zc_mountinfo_read();
+    struct zc_mountinfo m;
     bool found = !all; /* the path tells */
-    for (char *rest = all, *line; !found && (line = strsep(&rest, "\n"));)
-        found = sscanf(line, "%*u %*u %u:%u", &major, &minor) == 2 && major == of_major &&
-                minor == of_minor;
+    for (char *rest = all; !found && zc_mountinfo_next(&rest, &m);)
+        found = m.major == of_major && m.minor == of_minor;
     return found;
-}
-
-/* Returns the ID that mountinfo has for a descriptor's mount, without asking its file system. */
-static uint64_t point_table_id(int fd)
-{
-    char path[48];
-    snprintf(path, sizeof(path), "/proc/self/fdinfo/%d", fd);
-    return zc_proc_number(path, "mnt_id");
 }
 
 /* Recognizes our overlay without statx(2), which fails if the cache disk is a dead XFS. */
 static bool point_is_our_overlay(const struct zc_fuse *f, int fd)
 {
-    zc_autofree char *all = f->covered ? zc_proc_text("/proc/self/mountinfo") : NULL;
-    uint64_t own = point_table_id(fd);
-    unsigned id, major, minor;
-    for (char *rest = all, *line; (line = strsep(&rest, "\n"));) {
-        if (sscanf(line, "%u %*u %u:%u", &id, &major, &minor) == 3 && id == own)
-            return major == f->major && minor == f->minor;
+    zc_autofree char *all = f->covered ? zc_mountinfo_read() : NULL;
+    uint64_t own = zc_mountinfo_id(fd);
+    struct zc_mountinfo m;
+    for (char *rest = all; zc_mountinfo_next(&rest, &m);) {
+        if (m.id == own)
+            return m.major == f->major && m.minor == f->minor;
     }
     return false;
 }
@@ -183,12 +174,12 @@ static int point_replace(struct zc_fuse *f, int mount, int current, int copy, bo
 /* Is anything mounted in the mount with this root? It would go with the mount. */
 static bool point_has_mounts(int root)
 {
-    zc_autofree char *all = zc_proc_text("/proc/self/mountinfo");
-    uint64_t id = point_table_id(root);
-    unsigned parent;
+    zc_autofree char *all = zc_mountinfo_read();
+    uint64_t id = zc_mountinfo_id(root);
+    struct zc_mountinfo m;
     bool found = false;
-    for (char *rest = all, *line; id && !found && (line = strsep(&rest, "\n"));)
-        found = sscanf(line, "%*u %u", &parent) == 1 && parent == id;
+    for (char *rest = all; id && !found && zc_mountinfo_next(&rest, &m);)
+        found = m.parent == id;
     return found;
 }
 
