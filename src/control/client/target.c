@@ -60,28 +60,45 @@ static const char *url_below(const char *url, const char *source)
     return strcmp(url + len, "/") == 0 ? "" : url + len;
 }
 
-/* Appends the path of a URL in a mount. Buckets at different endpoints may have the same name, so
- * it adds the endpoint, and skips the mount if the environment selects another one. */
+/* Appends the path of a URL in the source at `at` of a mount. Buckets at different endpoints may have
+ * the same name, so it adds the endpoint, and skips the source if the environment selects another. */
+static void target_suggest_source(const struct zc_mnt *m, const char *at, const char *source,
+                                  const char *endpoint, const char *url, struct zc_buf *paths)
+{
+    const char *rest = url_below(url, source), *wanted = getenv("AWS_ENDPOINT_URL_S3");
+    bool is_s3 = strncmp(url, "s3", 2) == 0;
+    if (!wanted || !*wanted)
+        wanted = getenv("AWS_ENDPOINT_URL");
+    if (!rest || (is_s3 && *endpoint && wanted && *wanted && !url_below(wanted, endpoint)))
+        return;
+    zc_buf_addf(paths, "%s%s%s%s", paths->len ? " or " : "", m->point,
+                strcmp(at, "/") == 0 ? "" : at, rest);
+    if (is_s3)
+        zc_buf_addf(paths, " (endpoint: %s)", *endpoint ? endpoint : "unknown");
+}
+
+/* Appends the paths of a URL in a mount. The mount table names only a single source, so the daemon
+ * is asked unless that source is another one. */
 static void target_suggest(const struct zc_mnts *mnts, const struct zc_mnt *m, const char *url,
                            struct zc_buf *paths)
 {
-    const char *rest =
-        zc_mnt_is_ours(m) && strcmp(m->root, "/") == 0 ? url_below(url, m->source) : NULL;
-    if (!rest || zc_mnts_of(mnts, m->point) != m)
+    bool named = url_below(url, m->source);
+    if (!zc_mnt_is_ours(m) || strcmp(m->root, "/") != 0 || zc_mnts_of(mnts, m->point) != m ||
+        (!named && strstr(m->source, "://")))
         return;
-    bool is_s3 = strncmp(url, "s3", 2) == 0;
-    zc_autofree char *socket = is_s3 ? zc_target_socket(mnts, m, NULL) : NULL;
+    zc_autofree char *socket = zc_target_socket(mnts, m, NULL);
     json_auto_t *status = socket ? zc_client_status(socket, NULL) : NULL;
-    const char *endpoint =
-        zc_json_text(json_array_get(json_object_get(status, "sources"), 0), "endpoint");
-    const char *wanted = getenv("AWS_ENDPOINT_URL_S3");
-    if (!wanted || !*wanted)
-        wanted = getenv("AWS_ENDPOINT_URL");
-    if (*endpoint && wanted && *wanted && !url_below(wanted, endpoint))
+    const json_t *sources = json_object_get(status, "sources");
+    if (named) {
+        target_suggest_source(m, "/", m->source,
+                              zc_json_text(json_array_get(sources, 0), "endpoint"), url, paths);
         return;
-    zc_buf_addf(paths, "%s%s%s", paths->len ? " or " : "", m->point, rest);
-    if (is_s3)
-        zc_buf_addf(paths, " (endpoint: %s)", *endpoint ? endpoint : "unknown");
+    }
+    for (size_t i = 0; i < json_array_size(sources); i++) {
+        const json_t *s = json_array_get(sources, i);
+        target_suggest_source(m, zc_json_text(s, "path"), zc_json_text(s, "source"),
+                              zc_json_text(s, "endpoint"), url, paths);
+    }
 }
 
 /* Explains a path that cannot be resolved. Users often give a URL in place of its path. */
@@ -93,7 +110,7 @@ static int target_missing(const char *path, int e, struct zc_error *err)
         return zc_error_set(err, -e, TARGET_NO_SERVER, (int)strcspn(path, "/"), path);
     if (!strstr(path, "://") || e != ENOENT)
         return zc_error_set(err, -e, "'%s': %s", path, strerror(e));
-    if (zc_mnts_read(&mnts, NULL) == 0) {
+    if (zc_mnts_read_with_servers(&mnts, NULL) == 0) {
         for (size_t i = 0; i < mnts.n; i++)
             target_suggest(&mnts, &mnts.m[i], path, &paths);
     }
