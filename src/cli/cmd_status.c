@@ -116,6 +116,7 @@ static void status_print(const json_t *v)
     status_renames_print(NULL, v);
     putchar('\n');
     status_daemon_rows(v);
+    status_suggest_writable(NULL, v);
     status_suggest_frozen(NULL, v);
     status_cache_rows(v);
     status_loading_print(NULL, v);

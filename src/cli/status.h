@@ -102,6 +102,8 @@ bool status_is_isolated(const json_t *v);
 void status_cluster_row(struct screen *s, const json_t *v);
 /* Suggests --frozen after a day without a change. Only the user can know that none will come. */
 void status_suggest_frozen(struct screen *s, const json_t *v);
+/* Names --writable for each read-only source that has refused a write. */
+void status_suggest_writable(struct screen *s, const json_t *v);
 /* Prints a note if the kernel view hides cache hits from the counters. */
 void status_kernel_view_print(struct screen *s, const json_t *v);
 /* Prints a row for each entry of "pins". `share`: the numbers cover one node of a cluster. */

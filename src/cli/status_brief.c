@@ -53,6 +53,7 @@ void status_brief_print(const json_t *v, size_t left_behind)
 
     screen_section(&s, SCREEN_MAJOR);
     status_verdict_print(&s, v);
+    status_suggest_writable(&s, v);
 
     screen_section(&s, SCREEN_MINOR);
     status_waits_print(&s, v);

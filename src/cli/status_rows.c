@@ -297,6 +297,20 @@ void status_cluster_row(struct screen *s, const json_t *v)
                    zc_json_real(v, "cluster.share_percent"));
 }
 
+void status_suggest_writable(struct screen *s, const json_t *v)
+{
+    const json_t *sources = json_object_get(v, "sources");
+    for (size_t i = 0; i < json_array_size(sources); i++) {
+        const json_t *source = json_array_get(sources, i);
+        if (zc_json_count(source, "fetch.refused_writes") && *zc_json_text(source, "writable_with"))
+            screen_row(s, "suggestion",
+                       "%s is read-only and has refused %s: to write there, mount with %s",
+                       zc_json_text(source, "path"),
+                       STATUS_COUNTED(source, "fetch.refused_writes", "write"),
+                       zc_json_text(source, "writable_with"));
+    }
+}
+
 static bool has_mutable_source(const json_t *v)
 {
     size_t i;

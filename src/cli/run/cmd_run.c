@@ -493,6 +493,9 @@ static int run_job(struct run *run)
     run_unmount(run);
     saved &= run_report_check_saves(&run->daemons.report);
     saved &= run_bare_check(&run->daemons.bare, run->daemons.report.point);
+    if (status != ZC_EXIT_OK && !run->fatal_signal && status != RUN_EXIT_NOT_EXECUTABLE &&
+        status != RUN_EXIT_NOT_FOUND)
+        run_report_suggest_writable(&run->daemons.report);
     run_report_print_summary(&run->daemons.report);
     return status == ZC_EXIT_OK && !saved ? RUN_EXIT_UNSENT : status;
 }

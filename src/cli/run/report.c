@@ -127,6 +127,18 @@ static const char *report_bytes(const struct run_report *report, const char *pat
     return zc_format_size((uint64_t)report_sum(report, path), text, 32);
 }
 
+void run_report_suggest_writable(const struct run_report *report)
+{
+    for (size_t i = json_array_size(report->counters); i-- > 0;) {
+        const char *options = zc_json_text(json_array_get(report->counters, i), "writable_with");
+        if (*options) {
+            zc_cli_note("if the job has failed with 'Read-only file system', run it with %s",
+                        options);
+            return;
+        }
+    }
+}
+
 void run_report_print_summary(const struct run_report *report)
 {
     zc_autobuf struct zc_buf out = {0};

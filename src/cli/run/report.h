@@ -26,6 +26,8 @@ void run_report_add_message(struct run_report *report, const char *message);
 void run_report_add_counters(struct run_report *report, json_t *take);
 /* Returns true if the store has all saves. Prints the unsent files and their remedies to stderr. */
 bool run_report_check_saves(const struct run_report *report);
+/* For a job that has failed: names --writable on stderr if the mount may have refused its writes. */
+void run_report_suggest_writable(const struct run_report *report);
 /* Prints two lines to stderr, unless no daemon has sent its counters. */
 void run_report_print_summary(const struct run_report *report);
 

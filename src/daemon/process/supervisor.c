@@ -110,15 +110,32 @@ void zc_supervisor_send_paths(struct zc_daemon *d)
     supervisor_send(d, ZC_SUPERVISOR_STAGING, d->staging_dir);
 }
 
+/* Returns the options that would have let the job write where it may have tried to, or NULL. In a mount
+ * without a writable source, the kernel refuses writes without the daemon's knowledge. */
+static const char *supervisor_writable_with(const json_t *status)
+{
+    const json_t *sources = json_object_get(status, "sources");
+    for (size_t i = 0; i < json_array_size(sources); i++) {
+        const json_t *source = json_array_get(sources, i);
+        const char *options = zc_json_text(source, "writable_with");
+        if (*options && zc_json_flag(status, "read_only"))
+            return json_array_size(sources) == 1 ? options : "--writable=/PATH for that source";
+        if (*options && zc_json_count(source, "fetch.refused_writes"))
+            return options;
+    }
+    return NULL;
+}
+
 void zc_supervisor_send_counters(struct zc_daemon *d)
 {
     if (!d->supervisor || !d->ctl) /* a daemon that has failed to start has no status */
         return;
     json_auto_t *status = zc_daemon_status_json(d);
     zc_autofree char *text = zc_json_line(json_pack(
-        "{s:O* s:O* s:{s:O*} s:{s:O*}}", "backend", zc_json_at(status, "backend"), "waits",
+        "{s:O* s:O* s:{s:O*} s:{s:O*} s:s*}", "backend", zc_json_at(status, "backend"), "waits",
         zc_json_at(status, "waits"), "cluster", "peer", zc_json_at(status, "cluster.peer"), "stage",
-        "leftovers", zc_json_at(status, "stage.leftovers")));
+        "leftovers", zc_json_at(status, "stage.leftovers"), "writable_with",
+        supervisor_writable_with(status)));
     supervisor_send(d, ZC_SUPERVISOR_COUNTERS, text);
 }
 

@@ -331,6 +331,28 @@ static json_t *status_renames(const struct zc_daemon_source *s)
     return renames;
 }
 
+/* Returns the options that would make a source writable, or NULL if it is or can never be. */
+static json_t *status_writable_with(const struct zc_plan_source *s)
+{
+    const struct {
+        bool given;
+        const char *name;
+    } obstacles[] = {{s->o.frozen, "frozen"},
+                     {s->o.snapshot, "snapshot"},
+                     {s->o.version_at, "version-at"},
+                     {s->o.read_only, "read-only"}};
+    zc_autobuf struct zc_buf text = {0}, option = {0};
+    if (s->o.writable || s->src.kind->read_only)
+        return NULL;
+    zc_buf_addf(&option, "--writable%s%s", *s->at ? "=/" : "", s->at);
+    zc_text_add_shell_word(&text, option.failed ? "--writable" : option.p);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(obstacles); i++) {
+        if (obstacles[i].given)
+            zc_buf_addf(&text, " and without --%s", obstacles[i].name);
+    }
+    return text.failed ? NULL : zc_json_string(text.p);
+}
+
 static json_t *status_source(const struct zc_daemon_source *s)
 {
     struct zc_vfs_source_stats v;
@@ -377,6 +399,7 @@ static json_t *status_source(const struct zc_daemon_source *s)
         zc_json_string(zc_identity_endpoint(s->identity, s->be->url, s->plan->o.cache_scope)));
     if (s->be->commit)
         json_object_set_new(out, "commit", zc_json_string(s->be->commit));
+    json_object_set_new(out, "writable_with", status_writable_with(s->plan));
     json_object_set_new(out, "renames", status_renames(s));
     json_object_set_new(out, "instance", status_instance(s->since_ns));
     json_object_set_new(out, "at_limit",

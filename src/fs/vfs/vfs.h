@@ -165,7 +165,9 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
 int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
                          struct zc_error *err);
 
-#define ZC_VFS_SOURCE_STATS(S) S(listings, COUNTER, COUNT, "directories that were listed")
+#define ZC_VFS_SOURCE_STATS(S)                                                                     \
+    S(listings, COUNTER, COUNT, "directories that were listed")                                    \
+    S(refused_writes, COUNTER, COUNT, "changes that the daemon refused in a read-only source")
 struct zc_vfs_source_stats {
     ZC_STAT_MEMBERS(ZC_VFS_SOURCE_STATS)
     struct zc_fetch_src_stats fetch;

@@ -36,10 +36,13 @@ static struct zc_vfs_source *source_of(struct zc_vfs *v, uint64_t node)
 
 int vfs_refuse_write(struct zc_vfs_source *s)
 {
-    if (s && !atomic_load(&s->removed) && !atomic_exchange(&s->refusal_logged, true))
-        zc_warn("a write was refused, because the source at /%s is read-only: for an application "
-                "that writes caches or locks beside its data, mount an overlay above the source, "
-                "as docs/guide/applications.md shows",
+    if (!s || atomic_load(&s->removed))
+        return -EROFS;
+    zc_stat_count(&s->stats.refused_writes, 1);
+    if (!atomic_exchange(&s->refusal_logged, true))
+        zc_warn("a write was refused, because the source at /%s is read-only: to save files there, "
+                "mount it with --writable; for an application that writes caches or locks beside "
+                "its data, mount an overlay above the source, as docs/guide/applications.md shows",
                 s->at);
     return -EROFS;
 }
