@@ -75,10 +75,14 @@ def test_pages_named_in_messages_and_man_pages_exist():
 
 
 @pytest.mark.in_gate
-def test_the_functions_on_the_way_of_a_request_exist():
-    named = set(matches(r"\b[a-z]+(?:_[a-z]+)+\b", TREE / "docs/design/requests.md"))
-    defined = {name for path in files("src/**/*.c") for name in matches(r"^\w[^(;]*[ *](\w+)\(", path)}
-    assert len(named) > 50 and not named - defined
+def test_the_functions_on_the_way_of_a_request_are_in_the_files_that_it_names():
+    page = (TREE / "docs/design/requests.md").read_text("utf-8")
+    function, row = r"\b[a-z]+(?:_[a-z]+)+\b", r"(?m)^\| `([\w/]+\.c)` \| (.*) \|$"
+    located = [(name, path) for path, names in re.findall(row, page) for name in re.findall(function, names)]
+    named = set(re.findall(function, re.sub(row, "", page)))
+    assert len(named) > 50 and sorted(name for name, _ in located) == sorted(named)
+    for name, path in located:
+        assert name in matches(r"^\w[^(;]*[ *](\w+)\(", TREE / "src" / path), path
 
 
 def test_named_man_pages_exist():
