@@ -376,6 +376,8 @@ def test_install(zc, work):
         name = os.path.basename(page)
         expected.add(f"{where['man']}/man{name[-1]}/{name}")
     expected.update(f"{where['doc']}/{page}" for page in manual_pages())
+    expected.update(f"{where['doc']}/examples/zcache/{name}" for name in os.listdir(root + "/python/src/zcache")
+                    if name != "__pycache__")
     for licence in os.listdir(root + "/LICENSES"):
         expected.add(f"{where['doc']}/LICENSES/{licence}")
     found = {os.path.join("/", os.path.relpath(os.path.join(top, n), dest))
