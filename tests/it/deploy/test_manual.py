@@ -70,7 +70,7 @@ def test_the_code_of_the_guide_is_in_fenced_blocks_with_a_language():
 
 def test_pages_named_in_messages_and_man_pages_exist():
     for path in files("man/*", "src/**/*.[ch]", "scripts/*", "deploy/**/*.y*ml", "meson.build"):
-        for name in matches(r"\bdocs/[\w/\\-]+\.md", path):
+        for name in matches(r"(?:\b|(?<=\\fI))docs/[\w/\\-]+\.md", path):
             assert (TREE / name.replace("\\", "")).exists(), path
 
 
