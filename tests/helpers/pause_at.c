@@ -3,8 +3,8 @@
  * An LD_PRELOAD library that orders the daemon's calls and other events, such as an unmount.
  *
  * The daemon pauses before a call while the directory ZC_PAUSE_AT has a file with the call's name,
- * and appends a byte to that file. A rename goes by the name of its target, and an HTTP request by its
- * method. Commands pause likewise.
+ * and appends a byte to that file. A rename goes by the name of its target, the removal of a directory
+ * by that one's name, and an HTTP request by its method. Commands pause likewise.
  * A command deletes the file ZC_RESUME when it gets EBUSY.
  */
 #include <dlfcn.h>
@@ -60,6 +60,13 @@ int fchdir(int fd)
 {
     pause_at("fchdir");
     return (int)syscall(SYS_fchdir, fd);
+}
+
+int unlinkat(int fd, const char *name, int flag)
+{
+    if (flag & AT_REMOVEDIR)
+        pause_at(name);
+    return (int)syscall(SYS_unlinkat, fd, name, flag);
 }
 
 int renameat2(int oldfd, const char *old, int newfd, const char *new, unsigned flags)

@@ -105,6 +105,19 @@ int marker_ending(int fd)
     return pwrite(fd, "1", 1, (off_t)strlen(MARKER_MAGIC MARKER_ENDING)) < 0 ? -errno : 0;
 }
 
+void marker_note_no_writer(int fd)
+{
+    char text[MARKER_TEXT];
+    if (flock(fd, LOCK_SH | LOCK_NB) < 0)
+        return;
+    ssize_t n = pread(fd, text, sizeof(text) - 1, 0);
+    text[ZC_MAX(n, (ssize_t)0)] = '\0';
+    const char *digit = marker_line(text, "read-only");
+    const char *identity = marker_line(text, "identity");
+    if (digit && identity && digit < identity && pwrite(fd, "1", 1, digit - text) < 0)
+        return; /* commands then take the directory for a writer's until it is removed */
+}
+
 void marker_removing(int fd)
 {
     static const char line[] = "removing 0 0\n";

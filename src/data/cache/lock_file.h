@@ -35,6 +35,9 @@ bool marker_read(int fd, struct marker *out);
  * fields are filled in automatically. */
 int marker_write(int fd, const struct marker *m, const char *identity);
 int marker_ending(int fd);
+/* If no daemon holds the lock, sets "read-only", and leaves a shared lock on `fd`. A process that locks
+ * the directory only to remove it is then not mistaken for a daemon that has its staged files. */
+void marker_note_no_writer(int fd);
 /* Appends the line that marks the directory as being removed. */
 void marker_removing(int fd);
 

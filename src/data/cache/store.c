@@ -225,6 +225,7 @@ static bool store_sweep_one(struct store *s, const char *name)
     /* Locks may not tell whether another machine's daemon lives. */
     if (!marker_read(lock, &m) || m.keep || m.machine != s->machine)
         return false;
+    marker_note_no_writer(lock);
     int r = marker_lock(folder, lock);
     if (r != 1 || !marker_read(lock, &m) || m.keep)
         return r == -EWOULDBLOCK && m.ending;

@@ -181,6 +181,20 @@ def test_every_command_reports_the_file_and_a_command_that_uploads_it(job, leave
     assert "has all files" in zc.ok("staged", "list", "--check", "--cache-dir", job.cache).stdout
 
 
+def test_the_file_is_reported_while_the_next_mount_removes_the_crashed_ones_cache(job):
+    source, point, _ = after_a_crash(job)
+    pause = Path(job.zc.work, job.directory().name)  # holds the removal, which has locked that cache
+    pause.touch()
+    mount = job.mount(source=source, env={"LD_PRELOAD": job.zc.preload("pause_at"), "ZC_PAUSE_AT": job.zc.work})
+    try:
+        wait_for(lambda: pause.stat().st_size)
+        report = job.zc.ok("staged", "list", point).stderr
+    finally:
+        pause.unlink()
+        job.zc.ok("umount", mount)
+    assert "final.pt" in report and f"zcache staged retry {job.directory()}" in report
+
+
 def test_the_list_without_a_mount_point_checks_mounted_and_unmounted_files(job):
     check = ["staged", "list", "--check", "--cache-dir", job.cache]
     mount = job.mount("--writable")
