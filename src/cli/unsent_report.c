@@ -25,7 +25,7 @@ void unsent_print_file(FILE *to, const json_t *file)
 static void print_origin(FILE *to, const struct zc_unsent_dir *dir)
 {
     size_t renames = json_array_size(dir->renames), n = zc_unsent_count(dir, NULL) - renames;
-    fputs("an earlier mount", to);
+    fputs("a mount", to);
     if (dir->mountpoint) {
         fputs(" at ", to);
         zc_text_print_shell_word(to, dir->mountpoint);

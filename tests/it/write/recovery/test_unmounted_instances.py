@@ -506,7 +506,7 @@ def test_a_mount_with_other_options_does_not_relabel_inherited_files(job, second
         report = job.zc.ok("umount", other, env={"ZCACHE_CACHE_DIR": job.cache}).stderr
     else:
         report = job.strand(other, *["other.pt"] * (second == "fails"))
-    assert (f"an earlier mount at {job.point} has" if second == "idle" else "an earlier mount has") in report
+    assert (f"a mount at {job.point} has" if second == "idle" else "a mount has") in report
     assert job.paste(report).returncode == 1 and job.stored() == {}  # the default credentials would work
     if second == "idle":
         succeeds(job.paste(report, env=env))
