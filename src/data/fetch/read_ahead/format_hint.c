@@ -16,7 +16,14 @@
 #define ZIP_LOCATOR_BACK 34
 
 /* Bits of zc_object.format. */
-enum { SEEN_HEADER = 1, SEEN_TRAILER = 2, IS_MODEL = 4, IS_COLUMNAR = 8, BEGINS_AS_TORCH = 16 };
+enum {
+    SEEN_HEADER = 1,
+    SEEN_TRAILER = 2,
+    IS_MODEL = 4,
+    IS_COLUMNAR = 8,
+    BEGINS_AS_TORCH = 16,
+    IS_TORCH = 32,
+};
 
 /* A safetensors file starts with the 64-bit little-endian length of a JSON object. */
 static bool is_safetensors(const uint8_t *header)
@@ -70,13 +77,15 @@ enum format_hint fetch_format_hint(struct zc_object *o)
         found |= SEEN_TRAILER | (is_columnar(bytes) ? IS_COLUMNAR : 0);
     unsigned both = known | found;
     if (found && both & BEGINS_AS_TORCH && both & SEEN_TRAILER && is_one_archive(o))
-        found |= IS_MODEL;
+        found |= IS_TORCH;
     if (found)
         known = atomic_fetch_or(&o->shared->format, found) | found;
     if (known & IS_COLUMNAR)
         return FORMAT_COLUMNAR;
     if (!(known & SEEN_HEADER))
         return FORMAT_PENDING;
+    if (known & IS_TORCH)
+        return FORMAT_TORCH;
     return known & IS_MODEL ? FORMAT_MODEL : FORMAT_UNKNOWN;
 }
 

@@ -414,8 +414,8 @@ static void tensors_copied_backward_take_about_as_long_as_cat(void **state)
     free(p);
 }
 
-/* torch.save stores its tensors in the order of their numbers as text, in which 10 precedes 2.
- * torch.load reads them in numeric order, so it jumps far ahead a few times. */
+/* Older versions of torch.save store tensors in the order of their numbers as text, in which 10
+ * precedes 2. torch.load reads them in numeric order, so it jumps far ahead a few times. */
 static void tensors_in_numeric_order_take_about_as_long_as_cat(void **state)
 {
     const uint64_t tensor = 16 * ZC_MIB, directory = 4 * ZC_KIB;
@@ -483,6 +483,42 @@ static void some_archives_of_a_series_download_little(void **state)
     struct cost x = play(*state, p, LATENCY);
     assert_true(x.downloaded <= 1.2 * x.read);
     free(p);
+}
+
+/* Parts of a file of torch.save cost no more than parts of any other file. Each reader begins with
+ * the pickle at the start and the directory at the end. */
+static void parts_of_a_torch_file_download_little(void **state)
+{
+    static const struct {
+        const char *name;
+        uint64_t head, parts, part;
+    } readers[] = {
+        {"record headers", KERNEL_READ, 5, KERNEL_READ}, /* torch.load with mmap=True */
+        {"some rows", KERNEL_READ, 12, KERNEL_READ},
+        {"one tensor", KERNEL_READ, 1, 16 * ZC_MIB},
+        {"two tensors", KERNEL_READ, 2, 16 * ZC_MIB},
+        {"first slice", 64 * ZC_MIB, 0, 0},
+        {"large pickle", 16 * ZC_MIB, 5, KERNEL_READ},
+    };
+    const uint64_t size = 768 * ZC_MIB, step = 56 * ZC_MIB;
+    unsigned wasteful = 0;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(readers); i++) {
+        struct program *p = program_new(PLAIN, size, 1);
+        program_add(p, 0, BLOCK, AFTER_ALL);
+        program_add(p, size - BLOCK, BLOCK, AFTER_ALL);
+        program_add_range(p, 0, readers[i].head);
+        for (uint64_t part = 1; part <= readers[i].parts; part++)
+            program_add_range(p, part * step, readers[i].part);
+        play(*state, p, LATENCY); /* the first scan of this length teaches the source */
+        struct cost plain = play(*state, p, LATENCY);
+        p->format = TORCH;
+        struct cost torch = play(*state, p, LATENCY);
+        printf("%-14s: %.0f MiB, without the format %.0f MiB\n", readers[i].name,
+               torch.downloaded / ZC_MIB, plain.downloaded / ZC_MIB);
+        wasteful += torch.downloaded > 1.2 * plain.downloaded;
+        free(p);
+    }
+    assert_int_equal(wasteful, 0);
 }
 
 /* A data set has many tables, so only the first one has to prove that all columns are read. */
@@ -720,6 +756,7 @@ int main(void)
         cmocka_unit_test(threads_that_divide_a_file_send_no_more_requests_than_cat),
         cmocka_unit_test(sparse_readers_download_little),
         cmocka_unit_test(some_archives_of_a_series_download_little),
+        cmocka_unit_test(parts_of_a_torch_file_download_little),
         cmocka_unit_test(further_tables_take_about_as_long_as_cat),
         cmocka_unit_test(further_tables_of_any_size_take_one_round_trip_more_than_cat),
         cmocka_unit_test(whole_tables_cost_later_queries_at_most_one_table),
