@@ -31,8 +31,8 @@ spec:
       annotations:
         # A changed configuration replaces the pods.
         checksum/config: {{ list (include "zcache.conf" .) .Values.files | toJson | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
-        {{- include "zcache.strings" . | nindent 8 }}
+        {{- range $name, $value := .Values.podAnnotations | default dict }}
+        {{ quote $name }}: {{ include "zcache.text" $value | quote }}
         {{- end }}
       {{- end }}
     spec:

@@ -88,6 +88,11 @@ def test_a_number_keeps_its_digits(number):
     assert keeper["spec"]["containers"][0]["args"] == ["keep", *(["--limit", number] if number != "0" else [])]
 
 
+def test_an_annotation_without_a_value_is_empty():
+    rendered = objects("podAnnotations:\n  marker:\n")
+    assert not rendered["DaemonSet", "zcache"]["spec"]["template"]["metadata"]["annotations"]["marker"]
+
+
 @pytest.mark.parametrize("option", ["file-mode", "dir-mode"])
 @pytest.mark.parametrize("mode", "400 440 444 500 550 555 600 640 644 660 664 666 700 750 755 770 775 777".split())
 def test_a_mode_keeps_its_digits_or_is_refused(option, mode):
