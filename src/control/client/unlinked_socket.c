@@ -15,8 +15,9 @@
 
 #define LOST_LISTENS 0x10000 /* the "listening" flag in /proc/net/unix */
 
-/* Returns the inode of the listening socket whose path ends with `tail`, or 0 if there is none. */
-static unsigned long lost_inode(const char *tail)
+/* Returns the inode of the listening socket whose path contains `part` and ends with `tail`, or 0 if
+ * there is none. */
+static unsigned long lost_inode(const char *part, const char *tail)
 {
     unsigned long found = 0;
     size_t n = strlen(tail);
@@ -24,7 +25,7 @@ static unsigned long lost_inode(const char *tail)
     for (char *rest = text, *line; (line = strsep(&rest, "\n"));) {
         unsigned long flags, inode;
         size_t len = strlen(line);
-        if (len > n && strcmp(line + len - n, tail) == 0 &&
+        if (len > n && strcmp(line + len - n, tail) == 0 && strstr(line, part) &&
             sscanf(line, "%*s %*s %*s %lx %*s %*s %lu", &flags, &inode) == 2 &&
             (flags & LOST_LISTENS))
             found = inode;
@@ -34,7 +35,9 @@ static unsigned long lost_inode(const char *tail)
 
 bool zc_target_listens(const char *socket)
 {
-    return lost_inode(socket) != 0;
+    /* A daemon that has taken over has bound its socket through /proc (net/server/listen.c). */
+    const char *name = strrchr(socket, '/');
+    return lost_inode("", socket) || (name && lost_inode(" /proc/self/fd/", name));
 }
 
 /* Returns the process of user `uid` that has the socket inode open, or 0 if none is visible. */
@@ -61,7 +64,7 @@ pid_t zc_target_lost(const struct zc_mnts *mnts, const struct zc_mnt *m)
         if (e->server || e->major != m->major || e->minor != m->minor)
             continue;
         zc_autofree char *path = zc_ctl_path_of(m->uid, e->point, ZC_CTL_PLACES - 1);
-        unsigned long inode = path ? lost_inode(strrchr(path, '/')) : 0;
+        unsigned long inode = path ? lost_inode("", strrchr(path, '/')) : 0;
         pid = inode ? lost_process(m->uid, inode) : 0;
     }
     return pid;

@@ -12,10 +12,11 @@ import tempfile
 import time
 
 import pytest
+from support import old_kernel
 from support.data import make_bytes
 from support.loopback import said
 from support.upgrade import upgrade
-from support.zcache import alive, wait_for
+from support.zcache import alive, mounts_below, wait_for
 
 PLACE = "ZCACHE_RUN_DIR"
 
@@ -197,4 +198,33 @@ def test_umount_waits_without_a_socket(zc, run, own_server, new_bucket, again, u
     finally:
         own_server.thaw()
     assert own_server.client().get_object(Bucket=bucket, Key="new")["Body"].read() == data
+    m.ended()
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("upgraded", [False, True], ids=["first", "upgraded"])
+@pytest.mark.parametrize("own_server", ["versitygw"], indirect=True)
+def test_umount_waits_without_a_socket_or_a_visible_daemon(zc, run, own_server, new_bucket, upgraded):
+    """Before Linux 6.5, only /proc/net/unix shows another PID namespace that a daemon without a socket still runs."""
+    bucket = new_bucket(own_server, {"there": b"x"})
+    zc.env[PLACE] = run
+    m = zc.mount(f"s3://{bucket}", "--writable", "--write-back", server=own_server)
+    if upgraded:
+        upgrade(m)
+    assert os.listdir(m.path) == ["there"]
+    own_server.freeze()
+    try:
+        with open(m.join("new"), "wb") as f:
+            f.write(b"data")
+        elsewhere = ["unshare", "--pid", "--fork", *old_kernel.prefix("ENOSYS")]
+        with subprocess.Popen([*elsewhere, zc.binary, "umount", m.path], env=zc.env) as waits:
+            wait_for(lambda: not mounts_below(m.path))
+            os.rename(run, run + ".removed")
+            with pytest.raises(subprocess.TimeoutExpired):
+                waits.wait(2)
+            own_server.thaw()
+            assert waits.wait(60) == 0
+    finally:
+        own_server.thaw()
+    assert own_server.client().get_object(Bucket=bucket, Key="new")["Body"].read() == b"data"
     m.ended()
