@@ -140,6 +140,12 @@ def test_the_demo_needs_no_account_and_leaves_nothing_behind(zc, temporary, has_
     assert not mounts_below(str(temporary)) and not list(temporary.glob("zcache-demo*"))
 
 
+def test_the_demo_names_an_inactive_virtual_environment_as_a_cause_of_a_missing_zcache(work):
+    result = subprocess.run([sys.executable, EXAMPLES / "demo"], env={"PATH": work}, capture_output=True, text=True,
+                            check=False)
+    assert result.returncode == 1 and "not in PATH; activate the virtual environment" in result.stderr
+
+
 def shard(first, count):
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:
