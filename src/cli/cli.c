@@ -232,10 +232,10 @@ static void cli_overview(FILE *f)
     }
     fputs("\n'zcache COMMAND --help' describes a command, and 'zcache --version' the build.\n\n"
           "Example:\n"
-          "  mkdir -p /mnt/data\n"
-          "  zcache mount s3://my-bucket/imagenet /mnt/data\n"
-          "  zcache warm /mnt/data/train\n"
-          "  zcache umount /mnt/data\n",
+          "  mkdir -p ~/data\n"
+          "  zcache mount s3://my-bucket/imagenet ~/data\n"
+          "  zcache warm ~/data/train\n"
+          "  zcache umount ~/data\n",
           f);
 }
 

@@ -31,6 +31,11 @@ assert pathlib.Path(sys.argv[1], "train/1.jpg").read_bytes() == b"image"
 if "--output" in sys.argv:
     pathlib.Path(sys.argv[-1], "model").write_bytes(b"weights")
 """
+# Saves over a copy of read-only data, and starts again.
+TUNE_A_COPY = """for run in 1 2; do
+    rm -rf COPY; cp -r ~/job/data/train COPY; ADVICE; echo tuned > COPY/1.jpg
+done
+"""
 SWEEP_JOB = """
 import os, pathlib, sys
 pathlib.Path(sys.argv[2]).write_text(" ".join(os.listdir(sys.argv[1])))
@@ -116,14 +121,20 @@ def test_the_first_mounts_and_a_repeated_job_need_no_root(open_place, stores, ne
     guide = [block for block in Guide("getting-started").blocks("commands")
              if not block.startswith((*INSTALLATIONS, "mkdir -p ~/store"))]
     mount, job = EXAMPLES[:2]
-    script = "trap 'zcache umount --all' EXIT\n" + "".join([*guide, mount, job, job])
+    [advice] = re.findall(r"`(chmod .*COPY)`", README)
+    job = job.replace("zcache status", TUNE_A_COPY.replace("ADVICE", advice).replace("COPY", "~/job/out/copy")
+                      + "zcache status")
+    from_help = open_place.ok("--help").stdout.partition("Example:\n")[2]
+    script = "trap 'zcache umount --all' EXIT\n" + "".join([*guide, from_help, mount, job, job])
     script = re.sub(r"(\w+)=\.\.\.", r"\1=$\1", script).replace("my-bucket", bucket)
     env = {**store.env(), "HOME": str(home), "PATH": f"{home}:/usr/bin", "ZCACHE_FREE_SPACE_RATIO": "0"}
     result = run("unshare", "-m", "sh", "-c", 'mount --bind fuse /dev/fuse && exec "$@"', "sh", *AS_USER,
                  "bash", "-ec", script, cwd=home, env=env)
     assert result.returncode == 0, result.stdout
-    assert re.findall(r"fetched (\d+) B, already cached (\d+) B", result.stdout) == [("5", "0"), ("0", "5")]
-    assert store.client().get_object(Bucket=bucket, Key="runs/model")["Body"].read() == b"weights"
+    warmed = re.findall(r"fetched (\d+) B, already cached (\d+) B", result.stdout)
+    assert warmed == [("5", "0"), ("5", "0"), ("0", "5")]
+    for key, data in ("runs/model", b"weights"), ("runs/copy/1.jpg", b"tuned\n"):
+        assert store.client().get_object(Bucket=bucket, Key=key)["Body"].read() == data
 
 
 @pytest.mark.needs("root")
