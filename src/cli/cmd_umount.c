@@ -518,6 +518,19 @@ static int umount_report_note(const struct umount_job *j)
     return zc_cli_fail_line(ZC_EXIT_FAIL, "'%s' is unmounted, but %s", j->point, note.text);
 }
 
+/* Fails if a daemon that was to drain has died instead. Only then does it leave a dead socket. */
+static int umount_check_drain(const struct umount_job *j)
+{
+    zc_autobuf struct zc_buf point = {0};
+    if (!j->drains || !j->sock || access(j->sock, F_OK) < 0 || zc_client_pid(j->sock, NULL) != 0)
+        return ZC_EXIT_OK;
+    zc_text_add_shell_word(&point, j->point);
+    return zc_cli_fail_line(ZC_EXIT_FAIL,
+                            "the daemon of '%s' died during the drain, so the other nodes may lack "
+                            "its data; to remove what it has left, run: zcache umount %s",
+                            j->point, point.failed ? "MOUNTPOINT" : point.p);
+}
+
 /* Returns the exit status. */
 static int umount_end(struct umount_job *j, const struct zc_cli *c)
 {
@@ -532,6 +545,8 @@ static int umount_end(struct umount_job *j, const struct zc_cli *c)
             umount_signal(j->pidfd, 0);
         end = umount_wait(j, c, &holders);
     }
+    if (end == UMOUNT_ENDED && umount_check_drain(j) != ZC_EXIT_OK)
+        return ZC_EXIT_FAIL;
     if (end == UMOUNT_REMOVING)
         zc_cli_note("'%s' is unmounted; its cache is being removed in the background", j->point);
     if (end == UMOUNT_ENDED || end == UMOUNT_REMOVING) {

@@ -4,6 +4,7 @@
 import contextlib
 import copy
 import json
+import shlex
 import subprocess
 from pathlib import Path
 
@@ -151,3 +152,25 @@ def test_an_upgrade_does_not_cut_a_drain_off(zc, either, work):
     leaves.ended()
     assert all(stays.read(name) == data for name, data in content.items())
     assert stays.requests()["gets"] == downloads
+
+
+@pytest.mark.parametrize("serve", [False, True], ids=["mount", "server"])
+def test_a_drain_fails_if_its_daemon_is_killed(zc, work, serve):
+    source = fill(work, {f"d/{i}": 10_000 for i in range(40)})[0]
+    stays = Nodes(zc).start(1, source)
+    leaves = Nodes(zc).start(2, source, serve=serve, env={"LD_PRELOAD": zc.preload("pause_at"), "ZC_PAUSE_AT": work})
+    Nodes.meet(stays, leaves)
+    zc.ok("warm", "--cluster", stays)
+    control = Path(work, "POST")
+    control.touch()
+    with subprocess.Popen([zc.binary, "umount", "--drain", leaves.path], env=zc.env, stderr=subprocess.PIPE,
+                          text=True) as command:
+        try:
+            wait_for(lambda: control.stat().st_size, message="the daemon did not begin to drain")
+            leaves.kill()
+        finally:
+            control.unlink()
+        told = command.communicate()[1]
+    assert command.returncode == 1 and "died during the drain" in told, told
+    zc.ok(*shlex.split(told.splitlines()[-1].split("run: zcache ")[1]))
+    assert not mounts_below(leaves.path)
