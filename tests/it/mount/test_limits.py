@@ -41,8 +41,9 @@ class Gated(OddStore):
 
 
 def test_raising_the_connections_alone_widens_warm(zc):
-    with Gated({f"cold{i:03}": b"x" for i in range(100)}) as store:
+    with Gated({"hot": b"x", **{f"cold{i:03}": b"x" for i in range(100)}}) as store:
         m = zc.mount("s3://bucket", "--max-connections", "200", server=store)
+        m.read("hot")  # a source has only eight background downloads until its first data arrives
         with store.threads(1) as pool:
             warm = pool.submit(m.warm)
             wait_for(lambda: len(set(store.held)) == 100)
