@@ -18,8 +18,8 @@
  *             with reach=held, it may be referred to a holder
  *     full    with take: the requester has no space to keep the piece
  *     pull    with reach=held: the request is no part of a drain, so --max-peer-rate applies
- *     yield   the requester wants the data only if no node has it, so a node that has or is
- *             receiving it refers to itself
+ *     yield   the requester wants the data only if no node has it, so a node that has it refers to
+ *             itself, as does one that is receiving it, except with reach=held
  *     doubt   an earlier response for this chunk failed its checksum, so verify the chunk
  *     principal  identifies the requester's credentials (zc_backend_principal); a tenant's source
  *             downloads only for a requester that has the same ones

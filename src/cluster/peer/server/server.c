@@ -297,13 +297,17 @@ static void server_object(struct peer_server *s, struct zc_server_req *q, struct
     zc_object_close_background(o);
 }
 
-/* Refers a requester that yields to this node, if this node has the data or is receiving it. */
+/* Refers a requester that yields to this node, if this node has the data or is receiving it. The
+ * owner asks only for present data: what this node is receiving may have to come from there. */
 static bool server_has_copy(struct peer_server *s, struct zc_server_req *q, struct zc_object *o,
                             const struct peer_request *r)
 {
     struct zc_cluster_node self;
-    if (!r->yields || !(zc_object_recorded_bytes(o, r->off, r->len) ||
-                        zc_object_is_arriving(o, r->off, r->len, ZC_REACH_IN_FLIGHT)))
+    if (!r->yields)
+        return false;
+    bool arriving = r->reach != ZC_REACH_PRESENT &&
+                    zc_object_is_arriving(o, r->off, r->len, ZC_REACH_IN_FLIGHT);
+    if (!arriving && !zc_object_recorded_bytes(o, r->off, r->len))
         return false;
     zc_object_close_background(o);
     zc_cluster_self(s->p->cfg.cluster, &self);

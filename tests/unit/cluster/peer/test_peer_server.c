@@ -361,6 +361,25 @@ static void test_server_strangers(void **state)
     close(known);
 }
 
+/* The owner's prefetch asks for cached data while this node waits for the owner. After a referral
+ * to this node, each would wait for the other. */
+static void test_server_does_not_offer_the_owner_what_it_awaits(void **state)
+{
+    struct pt_world *w = *state;
+    struct zc_fetch_src *src;
+    struct zc_object *o;
+    assert_int_equal(zc_fetch_src_new(w->fetch, w->be, PT_IDENTITY, &src), 0);
+    w->fakes[1].mode = FAKE_TICKS;
+    pt_object(w, 1, 2);
+    assert_int_equal(zc_object_open_background(w->fetch, src, w->path, "v", PT_SIZE, &o), 0);
+    zc_object_prefetch(o, 0, PT_SIZE, ZC_PRIO_WARM);
+    int to_owner = ask_part(w, 0, PT_SIZE, "&yield=1&reach=held");
+    int to_other = ask_part(w, 0, PT_SIZE, "&yield=1");
+    zc_object_close_background(o);
+    assert_int_equal(to_owner, 404);
+    assert_int_equal(to_other, 307);
+}
+
 /* A request to a holder shows that other nodes are reading. One to a previous owner does not. */
 static void test_server_notices_other_readers(void **state)
 {
@@ -468,6 +487,7 @@ int main(void)
         PT_TEST(test_server_keeps_no_source),
         PT_TEST(test_server_flooded),
         PT_TEST(test_server_strangers),
+        PT_TEST(test_server_does_not_offer_the_owner_what_it_awaits),
         PT_TEST(test_server_notices_other_readers),
         PT_TEST(test_server_reports_its_intake),
         PT_TEST(test_server_bodies),
