@@ -5,38 +5,18 @@
 
 #include "data/fetch/internal.h"
 
-#include <endian.h>
 #include <string.h>
 #include <unistd.h>
 
-#define ZIP_NAME_AT 30   /* offset of the first member's name in a zip archive */
-#define HEADER_BYTES 300 /* includes such a name, which torch.save derives from a file name */
-/* Distances from the end of a zip64 archive: of its end record, and of that record's offset. */
-#define ZIP_RECORD_BACK 98
-#define ZIP_LOCATOR_BACK 34
+#define HEADER_BYTES 9
 
 /* Bits of zc_object.format. */
-enum {
-    SEEN_HEADER = 1,
-    SEEN_TRAILER = 2,
-    IS_MODEL = 4,
-    IS_COLUMNAR = 8,
-    BEGINS_AS_TORCH = 16,
-    IS_TORCH = 32,
-};
+enum { SEEN_HEADER = 1, SEEN_TRAILER = 2, IS_MODEL = 4, IS_COLUMNAR = 8 };
 
 /* A safetensors file starts with the 64-bit little-endian length of a JSON object. */
 static bool is_safetensors(const uint8_t *header)
 {
     return memcmp(header + 4, "\0\0\0\0{", 5) == 0;
-}
-
-/* A file of torch.save is a zip archive that begins with the pickle which refers to its tensors. */
-static bool begins_as_torch(const uint8_t *header)
-{
-    static const char pickle[] = "/data.pkl";
-    return memcmp(header, "PK\3\4", 4) == 0 &&
-           memmem(header + ZIP_NAME_AT, HEADER_BYTES - ZIP_NAME_AT, pickle, strlen(pickle));
 }
 
 /* Parquet, Parquet with an encrypted footer, or ORC, whose last byte is a length. */
@@ -54,15 +34,6 @@ static bool peek(struct zc_object *o, uint8_t *buf, uint64_t off, size_t len)
     return zc_object_read(o, buf, off, len) == (ssize_t)len;
 }
 
-/* A file of torch.distributed.checkpoint is a series of archives, of which a rank may need only a few.
- * The offsets in its last archive are relative to that one's start. */
-static bool is_one_archive(struct zc_object *o)
-{
-    uint64_t size = o->shared->size, record_at;
-    return peek(o, (uint8_t *)&record_at, size - ZIP_LOCATOR_BACK, sizeof(record_at)) &&
-           le64toh(record_at) == size - ZIP_RECORD_BACK;
-}
-
 enum format_hint fetch_format_hint(struct zc_object *o)
 {
     uint8_t bytes[HEADER_BYTES];
@@ -70,22 +41,16 @@ enum format_hint fetch_format_hint(struct zc_object *o)
     if (o->shared->size < HEADER_BYTES)
         return FORMAT_UNKNOWN;
     if (!(known & SEEN_HEADER) && peek(o, bytes, 0, HEADER_BYTES))
-        found |= SEEN_HEADER | (is_safetensors(bytes) ? IS_MODEL : 0) |
-                 (begins_as_torch(bytes) ? BEGINS_AS_TORCH : 0);
+        found |= SEEN_HEADER | (is_safetensors(bytes) ? IS_MODEL : 0);
     if (!(known & SEEN_TRAILER) &&
         peek(o, bytes, o->shared->size - FORMAT_TRAILER_BYTES, FORMAT_TRAILER_BYTES))
         found |= SEEN_TRAILER | (is_columnar(bytes) ? IS_COLUMNAR : 0);
-    unsigned both = known | found;
-    if (found && both & BEGINS_AS_TORCH && both & SEEN_TRAILER && is_one_archive(o))
-        found |= IS_TORCH;
     if (found)
         known = atomic_fetch_or(&o->shared->format, found) | found;
     if (known & IS_COLUMNAR)
         return FORMAT_COLUMNAR;
     if (!(known & SEEN_HEADER))
         return FORMAT_PENDING;
-    if (known & IS_TORCH)
-        return FORMAT_TORCH;
     return known & IS_MODEL ? FORMAT_MODEL : FORMAT_UNKNOWN;
 }
 

@@ -14,7 +14,6 @@ enum format_hint {
     FORMAT_PENDING, /* the first bytes have not arrived */
     FORMAT_UNKNOWN,
     FORMAT_MODEL,    /* model weights, which are read completely but in any order */
-    FORMAT_TORCH,    /* a file of torch.save, of which many readers need only a part */
     FORMAT_COLUMNAR, /* a table whose footer has been read; queries need only some columns */
 };
 

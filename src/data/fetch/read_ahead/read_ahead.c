@@ -101,8 +101,6 @@ struct zc_streams {
     uint64_t seeks;
     bool copies;          /* a stream has had COPY_DESCENTS */
     bool scans;           /* a stream has scanned from the file's beginning */
-    bool leads;           /* such a scan has reached SCAN_HEAD_START */
-    bool jumps;           /* after that, a stream elsewhere has reached RECORD_MIN_LENGTH */
     _Atomic bool sampled; /* sampling.c has counted one of its seeks */
     bool in_memory;       /* it counts in zc_fetch.memory_streams */
     uint64_t scan_end;    /* the source's short_scan_end at the first read */
@@ -254,17 +252,6 @@ static bool stream_scans_from_start(const struct zc_streams *s, const struct str
 {
     return s->policy->has_scans && stream->read.from < SCAN_MIN_LENGTH &&
            stream->length >= SCAN_MIN_LENGTH;
-}
-
-/* Records the evidence that streams_policy takes from the stream of the latest read. */
-static void streams_note_scan(struct zc_streams *s, const struct stream *stream)
-{
-    if (stream_scans_from_start(s, stream)) {
-        s->scans = true;
-        s->leads = s->leads || stream->length >= SCAN_HEAD_START;
-    } else if (s->leads && stream->length >= RECORD_MIN_LENGTH) {
-        s->jumps = true;
-    }
 }
 
 /* Returns the largest window that the budget allows a stream. */
@@ -419,14 +406,12 @@ static struct span streams_next_of_whole_file(struct zc_streams *s, uint64_t off
 /* ------------------------------------------------------------------ choosing the policy */
 
 /* Backward scans come from large copies out of a mapping. Seeks that do not even wait for the start
- * of a scan need no index, so they come from threads that divide the whole file among them.
- * torch.load reads the first tensors and jumps to a later one, unlike a reader of a few tensors. */
+ * of a scan need no index, so they come from threads that divide the whole file among them. */
 static const struct policy *streams_policy(const struct zc_streams *s, enum format_hint hint)
 {
     if (hint == FORMAT_MODEL || hint == FORMAT_COLUMNAR)
         return &policies[s->vouched ? FORMAT_MODEL : hint];
-    bool loader =
-        s->copies || (s->scans && hint == FORMAT_PENDING) || (s->jumps && hint == FORMAT_TORCH);
+    bool loader = s->copies || (s->scans && hint == FORMAT_PENDING);
     return &policies[loader ? FORMAT_MODEL : FORMAT_UNKNOWN];
 }
 
@@ -543,7 +528,7 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
                                  stream->length >= SCAN_MIN_LENGTH);
     s->policy = streams_policy(s, hint);
     s->copies = s->copies || stream->descents >= COPY_DESCENTS;
-    streams_note_scan(s, stream);
+    s->scans = s->scans || stream_scans_from_start(s, stream);
     uint64_t window = stream_window(s, stream);
     /* A read that is not exact also fetches the rest of its chunk. */
     struct zc_access access = {

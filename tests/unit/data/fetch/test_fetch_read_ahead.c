@@ -13,7 +13,6 @@
 
 #include "unit.h"
 
-#include <endian.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -27,7 +26,7 @@
 #define STORE 1.5e9     /* bytes per second of all connections */
 #define LATENCY 0.030   /* seconds; the default */
 
-enum format { PLAIN, SAFETENSORS, TORCH, TORCH_SERIES, GGUF, PARQUET, ORC };
+enum format { PLAIN, SAFETENSORS, TORCH, GGUF, PARQUET, ORC };
 
 enum start {
     IN_TURN,       /* when the next of the application's readers is free */
@@ -94,7 +93,6 @@ static void world_deliver(struct world *w)
     static const char headers[][48] = {
         [SAFETENSORS] = "\x10\x20\0\0\0\0\0\0{\"",
         [TORCH] = "PK\3\4..........................model/data.pkl",
-        [TORCH_SERIES] = "PK\3\4..........................archive/data.pkl",
         [GGUF] = "GGUF",
         [PARQUET] = "PAR1",
         [ORC] = "ORC",
@@ -110,9 +108,6 @@ static void world_deliver(struct world *w)
     if (w->last && w->arrival[(p->size - 1) / BLOCK] <= w->now) {
         struct zc_req *req = zc_steal_ptr(&w->last);
         memcpy(data + req->len - 4, trailers[p->format], 4);
-        /* The locator of a zip64 archive has the offset of the end record. */
-        uint64_t record_at = htole64(p->format == TORCH ? p->size - 98 : BLOCK);
-        memcpy(data + req->len - 34, &record_at, sizeof(record_at));
         assert_int_equal(req->data(req, data, req->len), 0);
     }
 }
@@ -414,30 +409,6 @@ static void tensors_copied_backward_take_about_as_long_as_cat(void **state)
     free(p);
 }
 
-/* Older versions of torch.save store tensors in the order of their numbers as text, in which 10
- * precedes 2. torch.load reads them in numeric order, so it jumps far ahead a few times. */
-static void tensors_in_numeric_order_take_about_as_long_as_cat(void **state)
-{
-    const uint64_t tensor = 16 * ZC_MIB, directory = 4 * ZC_KIB;
-    for (unsigned tensors = 16; tensors <= 64; tensors += 16) {
-        struct program *p = program_new(TORCH, tensors * tensor + directory, 1);
-        program_add(p, 0, directory, IN_TURN);
-        program_add(p, tensors * tensor, directory, IN_TURN);
-        for (unsigned i = 0; i < tensors; i++) {
-            char name[16], other[16];
-            uint64_t at = 0;
-            snprintf(name, sizeof(name), "%u", i);
-            for (unsigned j = 0; j < tensors; j++) {
-                snprintf(other, sizeof(other), "%u", j);
-                at += strcmp(other, name) < 0 ? tensor : 0;
-            }
-            program_add_range(p, at, tensor);
-        }
-        assert_false(too_slow(*state, "numeric order", p, LATENCY, 1.3));
-        free(p);
-    }
-}
-
 /* All threads start at once, before the header has shown the file's format. */
 static void threads_that_divide_a_file_send_no_more_requests_than_cat(void **state)
 {
@@ -466,56 +437,6 @@ static void sparse_readers_download_little(void **state)
         printf("%-13s x%u: %.2f bytes for each, %u GETs for %u reads\n", row->name, row->spread,
                x.downloaded / x.read, x.gets, p->n);
         wasteful += x.downloaded > 1.2 * x.read;
-        free(p);
-    }
-    assert_int_equal(wasteful, 0);
-}
-
-/* A rank of torch.distributed.checkpoint takes a few replicated tensors from another rank's file. */
-static void some_archives_of_a_series_download_little(void **state)
-{
-    const uint64_t tensor = 256 * ZC_KIB, tensors = 8, step = 128 * ZC_MIB;
-    struct program *p = program_new(TORCH_SERIES, tensors * step + BLOCK, 1);
-    program_add(p, 0, BLOCK, AFTER_ALL);
-    program_add(p, p->size - BLOCK, BLOCK, AFTER_ALL);
-    for (uint64_t i = 1; i < tensors; i++)
-        program_add_range(p, i * step, tensor);
-    struct cost x = play(*state, p, LATENCY);
-    assert_true(x.downloaded <= 1.2 * x.read);
-    free(p);
-}
-
-/* Parts of a file of torch.save cost no more than parts of any other file. Each reader begins with
- * the pickle at the start and the directory at the end. */
-static void parts_of_a_torch_file_download_little(void **state)
-{
-    static const struct {
-        const char *name;
-        uint64_t head, parts, part;
-    } readers[] = {
-        {"record headers", KERNEL_READ, 5, KERNEL_READ}, /* torch.load with mmap=True */
-        {"some rows", KERNEL_READ, 12, KERNEL_READ},
-        {"one tensor", KERNEL_READ, 1, 16 * ZC_MIB},
-        {"two tensors", KERNEL_READ, 2, 16 * ZC_MIB},
-        {"first slice", 64 * ZC_MIB, 0, 0},
-        {"large pickle", 16 * ZC_MIB, 5, KERNEL_READ},
-    };
-    const uint64_t size = 768 * ZC_MIB, step = 56 * ZC_MIB;
-    unsigned wasteful = 0;
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(readers); i++) {
-        struct program *p = program_new(PLAIN, size, 1);
-        program_add(p, 0, BLOCK, AFTER_ALL);
-        program_add(p, size - BLOCK, BLOCK, AFTER_ALL);
-        program_add_range(p, 0, readers[i].head);
-        for (uint64_t part = 1; part <= readers[i].parts; part++)
-            program_add_range(p, part * step, readers[i].part);
-        play(*state, p, LATENCY); /* the first scan of this length teaches the source */
-        struct cost plain = play(*state, p, LATENCY);
-        p->format = TORCH;
-        struct cost torch = play(*state, p, LATENCY);
-        printf("%-14s: %.0f MiB, without the format %.0f MiB\n", readers[i].name,
-               torch.downloaded / ZC_MIB, plain.downloaded / ZC_MIB);
-        wasteful += torch.downloaded > 1.2 * plain.downloaded;
         free(p);
     }
     assert_int_equal(wasteful, 0);
@@ -752,11 +673,8 @@ int main(void)
         cmocka_unit_test(whole_files_take_about_as_long_as_cat),
         cmocka_unit_test(unknown_formats_take_at_most_twice_as_long_as_cat),
         cmocka_unit_test(tensors_copied_backward_take_about_as_long_as_cat),
-        cmocka_unit_test(tensors_in_numeric_order_take_about_as_long_as_cat),
         cmocka_unit_test(threads_that_divide_a_file_send_no_more_requests_than_cat),
         cmocka_unit_test(sparse_readers_download_little),
-        cmocka_unit_test(some_archives_of_a_series_download_little),
-        cmocka_unit_test(parts_of_a_torch_file_download_little),
         cmocka_unit_test(further_tables_take_about_as_long_as_cat),
         cmocka_unit_test(further_tables_of_any_size_take_one_round_trip_more_than_cat),
         cmocka_unit_test(whole_tables_cost_later_queries_at_most_one_table),
