@@ -314,13 +314,17 @@ class Model:
                 f.seek(off)
                 f.write(data)
 
+        def size(top):
+            path = os.path.join(top, name)
+            return "directory" if os.path.isdir(path) else os.stat(path).st_size  # POSIX defines no size for it
+
         steps = {
             "write": lambda top: write(os.path.join(top, name), data),
             "append": lambda top: write(os.path.join(top, name), data, "ab"),
             "patch": patch,
             "truncate": lambda top: os.truncate(os.path.join(top, name), off),
             "read": lambda top: read(os.path.join(top, name)),
-            "size": lambda top: os.stat(os.path.join(top, name)).st_size,
+            "size": size,
             "unlink": lambda top: os.unlink(os.path.join(top, name)),
             "rename": lambda top: os.rename(os.path.join(top, name), os.path.join(top, other)),
             "mkdir": lambda top: os.mkdir(os.path.join(top, folder)),
