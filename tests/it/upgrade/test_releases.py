@@ -424,7 +424,9 @@ def test_the_deferred_renames_of_a_release_keep_their_order(zc, release, store, 
         save_by_rename(m.join(f"step-{step}"), step.encode())
         save_in_place(m.join("latest"), step.encode())
     wait_until_all_fail()
+    refusals = faults.stats()["faults"]
     m = replace_daemon(zc, m, way, options, env)
+    wait_for(lambda: faults.stats()["faults"] > refusals)  # until its own attempt, it lists the recorded errors
     wait_until_all_fail()
     assert m.read("latest") == b"2"
     faults.clear()
