@@ -321,7 +321,9 @@ class Guide:
         image = IMAGES[self.test.generation % 2]
         self.test.generation += 1
         self.cluster.run(*command, "--set", "image=" + image)
-        assert {daemon["spec"]["containers"][0]["image"] for daemon in self.cluster.pods("zcache")} == {image}
+        # A pod that has exited may still be listed beside its replacement.
+        assert [daemon["spec"]["containers"][0]["image"] for daemon in self.cluster.pods("zcache")
+                if "deletionTimestamp" not in daemon["metadata"]] == [image] * len(NODES)
         self.test.wait_for_daemons(image)
         pod("sh", "-c", "echo before >/data/before")
 
