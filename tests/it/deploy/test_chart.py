@@ -12,6 +12,7 @@ import yaml
 from servers import s3
 from support.guides import Guide, code_blocks
 from support.paths import ROOT
+from support.releases import RELEASE_0_8, RELEASE_0_9, release_files
 
 pytestmark = pytest.mark.full
 CHART = ROOT + "/deploy/helm"
@@ -162,15 +163,14 @@ def test_the_schema_has_every_value():
     check(*(yaml.safe_load(Path(CHART, name).read_text("utf-8")) for name in ("values.yaml", "values.schema.json")))
 
 
-def test_the_values_of_the_last_release_give_the_same_objects(tmp_path):
+@pytest.mark.parametrize("release", [RELEASE_0_8, RELEASE_0_9])
+def test_the_values_of_a_release_give_the_same_objects(tmp_path, release):
     """With --reuse-values, Helm uses the defaults of the installed chart instead of the new ones."""
-    archive = subprocess.check_output(["git", "-C", ROOT, "archive", "b04b1ebd:deploy/helm"])
-    (tmp_path / "old").mkdir()
-    subprocess.run(["tar", "-x", "-C", tmp_path / "old"], input=archive, check=True)
-    shutil.copy(tmp_path / "old/values.yaml", shutil.copytree(CHART, tmp_path / "reused"))
+    old = release_files(release, "deploy/helm", tmp_path)
+    shutil.copy(old + "/values.yaml", shutil.copytree(CHART, tmp_path / "reused"))
     lenient = """{clusterKey: a2V5, endpoints: "https://a", keeperLimit: 60, instanceMetadata: false, tolerations: null,
                   metrics: {enabled: "true", port: "9000"}, options: {chunk-size: 4096, frozen: true}, unknown: 1}"""
     names = "tolerations nodeSelector env imagePullSecrets podAnnotations endpoints resources affinity".split()
     emptied = [json.dumps({"clusterKey": "a2V5", **dict.fromkeys(names, empty)}) for empty in ("", [], {})]
     for values in "clusterKey: a2V5", lenient, *emptied, "{clusterKey: a2V5, podLabels: [], updateStrategy: []}":
-        assert objects(values) == objects(values, tmp_path / "reused") == objects(values, tmp_path / "old")
+        assert objects(values) == objects(values, tmp_path / "reused") == objects(values, old)

@@ -4,12 +4,14 @@
 import functools
 import glob
 import os
+import pathlib
 import shlex
 import subprocess
 
 from servers import s3
 
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../.."))
+VERSION = pathlib.Path(ROOT, "VERSION").read_text(encoding="ascii").strip()
 RUNS = os.path.realpath(os.environ.get("ZCACHE_IT_DIR") or os.path.join(s3.CACHE, "it"))
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Executables of released versions, each built once from this repository's history.
+"""Files and executables of released versions, from this repository's history. Each executable is built once.
 
 As a program, this module builds those that the gate needs."""
 
@@ -14,12 +14,25 @@ from servers import s3
 from support import time_limit
 from support.paths import ROOT
 
+RELEASE_0_8, RELEASE_0_9 = "b04b1ebd", "49250aa4"
 RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e", "96df7a11", "2b46af5d", "f0487b21",
-            "6103374a", "6f89fe6b", "b04b1ebd"]
+            "6103374a", "6f89fe6b", RELEASE_0_8, RELEASE_0_9]
 PREVIOUS = RELEASES[-1]
 WITHOUT_LOCATE = "6103374a"  # the last release that lacks `zcache locate`
-RELEASE_0_9 = "49250aa4"
-IN_GATE = ["96df7a11", "2b46af5d", PREVIOUS, RELEASE_0_9]
+IN_GATE = ["96df7a11", "2b46af5d", RELEASE_0_9]
+
+
+def release_version(commit):
+    """Returns the number of a release from 0.2.0 on."""
+    return subprocess.check_output(["git", "-C", ROOT, "show", f"{commit}:VERSION"], text=True).strip()
+
+
+def release_files(commit, directory, parent):
+    """Copies a directory of a release's source tree into a new directory in `parent`, and returns that."""
+    target = tempfile.mkdtemp(prefix=commit + "-", dir=parent)
+    archive = subprocess.check_output(["git", "-C", ROOT, "archive", f"{commit}:{directory}"])
+    subprocess.run(["tar", "-x", "-C", target], input=archive, check=True)
+    return target
 
 
 def build(commit, binary):

@@ -20,13 +20,14 @@ from support.handover import Program
 from support.keeper import end, keeper, kill  # noqa: F401
 from support.loopback import Nodes
 from support.recorded_bucket import DEFERRED, save_by_rename, save_in_place, staged_files
-from support.releases import PREVIOUS, RELEASES, release_binary
+from support.releases import PREVIOUS, RELEASE_0_8, RELEASES, release_binary
 from support.upgrade import gone
 from support.zcache import wait_for
 
 WRITING = RELEASES[1:]
 TAGGED = RELEASES[4:]  # the releases whose handover state has the tagged format
 SINCE_0_6 = RELEASES[RELEASES.index("6103374a"):]  # these have leases, superseded fragments and attribute records
+SINCE_0_8 = RELEASES[RELEASES.index(RELEASE_0_8):]
 FILES = {f"d/{i}": make_bytes(100_000, i) for i in range(20)} | {"large": make_bytes(9 << 20, 0)}
 
 
@@ -85,6 +86,21 @@ def test_a_cache_that_a_release_kept_is_read_without_downloads(zc, release, stor
     assert reads_all_files(second) and second.requests()["gets"] == 0
 
 
+@for_releases(SINCE_0_8)
+def test_a_kept_cache_changes_between_a_release_and_this_build(zc, release, store):
+    """This build adds change stamps and the sizes of sources to the cache, which the release must ignore."""
+    source, env, _, _ = store
+    point, cache = zc.place()
+    saved = {}
+    for step, build in enumerate([release, zc, release, zc]):
+        m = build.mount(source, "--writable", "--prefetch", "off", env=env, keep=True, point=point, cache=cache)
+        assert reads_all_files(m) and {name: m.read(name) for name in saved} == saved
+        assert (m.requests()["gets"] > 0) == (step == 0)
+        saved[f"d/step-{step}"] = make_bytes(1000, step)
+        Path(m, f"d/step-{step}").write_bytes(saved[f"d/step-{step}"])
+        assert m.umount().returncode == 0
+
+
 @for_releases(RELEASES[:5])  # these charge each name, and so have to evict one
 def test_a_release_punches_no_holes_in_deduplicated_files(zc, release, tmp_path):
     large = make_bytes(40 << 20, 1)
@@ -119,12 +135,15 @@ def test_a_released_and_a_current_node_share_cached_data(zc, release, store, wor
     wait_for(lambda: nodes[2 - old_one].status()["cluster"]["nodes"] == 1)
 
 
-@pytest.mark.nightly
-@for_releases([PREVIOUS])
-@for_plain_and_key
+@for_releases(SINCE_0_8)
+@pytest.mark.parametrize(("secret", "model_mib", "records_mib"), [
+    pytest.param(True, 36, 9, id="key-small"), pytest.param(False, 130, 40, id="plain", marks=pytest.mark.nightly),
+    pytest.param(True, 130, 40, id="key", marks=pytest.mark.nightly)])
 @pytest.mark.usefixtures("idle_clock")
-def test_a_mixed_cluster_returns_the_right_bytes_of_each_version(zc, release, store, work, secret):
-    """All nodes read at once, so each build owns, relays and receives data of the other. Each build overwrites once."""
+def test_a_mixed_cluster_returns_the_right_bytes_of_each_version(zc, release, store, work, secret, model_mib,
+                                                                 records_mib):
+    """All nodes read at once, so each build owns, relays and receives data of the other. Each build overwrites once.
+    At the end, one node of each build reads a third version and leaves before the others have read it."""
     def read(node, files):
         rng = random.Random(node.path)
         with open(node.join("records"), "rb", buffering=0) as records:
@@ -132,20 +151,31 @@ def test_a_mixed_cluster_returns_the_right_bytes_of_each_version(zc, release, st
                 assert os.pread(records.fileno(), 70_000, offset) == files["records"][offset:offset + 70_000]
         return [name for name, data in files.items() if node.read(name) != data]
 
+    def overwrite(writer, version):
+        files = {name: make_bytes(size, f"{version}{name}") for name, size in sizes.items()}
+        for name, data in files.items():
+            Path(writer, name).write_bytes(data)
+        return files
+
+    def check(readers, files):
+        with ThreadPoolExecutor(len(readers)) as pool:
+            assert list(pool.map(read, readers, [files] * len(readers))) == [[]] * len(readers)
+
     source, env, _, _ = store
     options = ["--writable", "--metadata-ttl", "1h", *key_option(work) * secret]
     nodes = [Nodes(release if i % 2 else zc).start(i, source, *options, env=env) for i in range(1, 5)]
     Nodes.meet(*nodes)
-    sizes = {"model": 130 << 20, "records": 40 << 20} | {f"d/{i}": 100_000 for i in range(20)}
+    sizes = {"model": model_mib << 20, "records": records_mib << 20} | {f"d/{i}": 100_000 for i in range(20)}
     for version, writer in enumerate(nodes[:2]):
-        files = {name: make_bytes(size, f"{version}{name}") for name, size in sizes.items()}
-        for name, data in files.items():
-            Path(writer, name).write_bytes(data)
-        with ThreadPoolExecutor(len(nodes)) as pool:
-            assert list(pool.map(read, nodes, [files] * len(nodes))) == [[]] * len(nodes)
+        check(nodes, overwrite(writer, version))
     for node in nodes:
         peer = node.status()["cluster"]["peer"]
         assert peer["bytes_in"] and peer["bytes_out"], peer
+    files = overwrite(nodes[0], 2)
+    for leaver in nodes[1], nodes[0]:
+        check([leaver], files)
+        assert leaver.umount().returncode == 0
+    check(nodes[2:], files)
 
 
 @for_releases(RELEASES[:5])

@@ -25,7 +25,7 @@ from support.differential.sequences import EVENTS, NEW_MOUNT, draw
 from support.differential.trees import matches
 from support.layouts import LAYOUTS
 from support.paths import ROOT
-from support.releases import RELEASE_0_9, release_binary
+from support.releases import RELEASE_0_8, RELEASE_0_9, release_binary
 from support.seeds import seed_or, seeds_or
 from support.zcache import Zcache
 
@@ -33,7 +33,7 @@ pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1
 
 # release -> the write modes that it has
 RELEASES = {"ff52028e": ["default", "write_back"], "96df7a11": list(MODES), "f0487b21": list(MODES),
-            "6103374a": list(MODES), "6f89fe6b": list(MODES), "b04b1ebd": list(MODES)}
+            "6103374a": list(MODES), "6f89fe6b": list(MODES), RELEASE_0_8: list(MODES), RELEASE_0_9: list(MODES)}
 # release -> the cases that it fails
 REGRESSIONS = {"96df7a11": """
     default-slow-success-other-export_and_rm
@@ -189,7 +189,7 @@ def excess_requests(release, outcomes, earlier):
 def test_all_neighbours_interfere_only_as_accepted_and_no_release_is_better(zc, stores, reference, cases):
     outcomes = run_comparably(zc, stores, reference, cases)
     found = faults(outcomes)
-    for release in [*REGRESSIONS, "f0487b21", "6103374a", "6f89fe6b", "b04b1ebd"]:
+    for release in [*REGRESSIONS, "f0487b21", "6103374a", "6f89fe6b", RELEASE_0_8, RELEASE_0_9]:
         if (release, cases[0].neighbour) == ("96df7a11", "versioned"):
             continue  # it hangs if a program creates a file over one of this server's delete markers
         earlier = run_on_release(release, zc.work, stores, reference, cases)

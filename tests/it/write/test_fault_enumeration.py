@@ -18,13 +18,12 @@ from support.differential.cases import MODES
 from support.differential.enumeration import FaultLab, pairs_of
 from support.differential.small_programs import SMALL_PROGRAMS
 from support.differential.trees import matches
-from support.releases import release_binary
+from support.releases import RELEASE_0_8, RELEASE_0_9, release_binary
 from support.seeds import seed_or
 from support.zcache import Zcache
 
 pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800)]
 
-RELEASE_0_8, RELEASE_0_9 = "b04b1ebd", "49250aa4"
 DIFFERS, EARLY_MARKER = "but the store differs", "without its data"
 # (program, fault, ...) -> the violation that the release shows in some of these cases
 FAULTS_OF_0_8 = {
