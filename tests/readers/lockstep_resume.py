@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""lockstep_resume.py TORCHDATA BATCHES LOADER...: one rank of a job that iterates with zcache.in_lockstep.
+"""lockstep_resume.py TORCHDATA RELEASE BATCHES LOADER...: one rank of a job that iterates with zcache.in_lockstep.
 
 The job saves its loader's state after each step and after each epoch, and resumes from each of these checkpoints. It
-prints, for each kind of loader, the checkpoints whose runs differ from the uninterrupted one."""
+prints, for each kind of loader, the checkpoints whose runs differ from the uninterrupted one. RELEASE is the
+directory with the Python package of release 0.9.0."""
 
 import copy
 import json
+import runpy
 import sys
 
 import torch
@@ -16,7 +18,8 @@ from torchdata.stateful_dataloader import StatefulDataLoader
 from torchdata.stateful_dataloader.sampler import RandomSampler
 from zcache import in_lockstep
 
-DATA, EPOCHS = range(int(sys.argv[2])), 2
+DATA, EPOCHS = range(int(sys.argv[3])), 2
+in_lockstep_of_0_9 = runpy.run_path(sys.argv[2] + "/zcache/_lockstep.py")["in_lockstep"]
 
 
 class Stream(torch.utils.data.IterableDataset):
@@ -47,22 +50,6 @@ LOADERS = {
 }
 
 
-def in_lockstep_of_0_9(loader, _):
-    """Advances the loader as that release does, which yields the last batch again before it repeats the others."""
-    def active_ranks(is_active):
-        dist.all_reduce(count := torch.tensor(int(is_active)))
-        return int(count)
-
-    for batch in loader:
-        yield batch, dist.get_world_size() / active_ranks(True)
-    while active_ranks(False):
-        yield batch, 0.0
-        for batch in loader:
-            if not active_ranks(False):
-                return
-            yield batch, 0.0
-
-
 def train(loader, first_epoch, iterate=in_lockstep):
     """Returns the steps, and the checkpoints: the number of finished steps, the epoch and the loader's state."""
     steps, checkpoints = [], []
@@ -91,5 +78,5 @@ def differences(name):
 
 if __name__ == "__main__":
     dist.init_process_group("gloo")
-    print(json.dumps({name: list(differences(name)) for name in sys.argv[3:]}))
+    print(json.dumps({name: list(differences(name)) for name in sys.argv[4:]}))
     dist.destroy_process_group()

@@ -14,6 +14,7 @@ from servers import s3
 from support.guides import Guide
 from support.paths import ROOT, libraries_of, python_of
 from support.ranks import environment, run_ranks
+from support.releases import RELEASE_0_9, release_files
 
 sys.path.insert(0, f"{ROOT}/python/src")
 from zcache import in_lockstep  # noqa: E402
@@ -115,7 +116,9 @@ def test_an_idle_rank_repeats_its_data_and_not_one_batch():
     pytest.param("workers persistent", marks=pytest.mark.full)])
 def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one(zc, loaders):
     [torchdata] = glob.glob(f"{s3.CACHE}/torchdata/lib/python3*/site-packages")
-    for differences in run_ranks(zc, "lockstep_resume.py", [[torchdata, size, *loaders.split()] for size in (2, 7, 5)]):
+    release = release_files(RELEASE_0_9, "python/src", zc.work)
+    arguments = [[torchdata, release, size, *loaders.split()] for size in (2, 7, 5)]
+    for differences in run_ranks(zc, "lockstep_resume.py", arguments):
         assert differences == dict.fromkeys(loaders.split(), [])
 
 

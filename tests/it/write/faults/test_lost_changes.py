@@ -14,12 +14,10 @@ from servers.filterproxy import Rejection
 from support.advice import advised_commands
 from support.data import MIB
 from support.recorded_bucket import BUSY, DEFERRED, DENIED, recorded_bucket, staged_files  # noqa: F401
-from support.releases import release_binary
+from support.releases import RELEASE_0_8, RELEASE_0_9, release_binary
 from support.zcache import HANG_S, Zcache, wait_for
 
 pytestmark = pytest.mark.nightly
-
-RELEASE_0_8, RELEASE_0_9 = "b04b1ebd", "49250aa4"
 
 
 @pytest.fixture
@@ -189,6 +187,22 @@ def test_the_lost_changes_of_release_0_9_can_be_given_up_after_an_upgrade(zc, bu
     assert lost(m) == ["labels"] and lost(m, "undone_deletions") == ["sample"]
     give_up(m)
     assert m.umount().returncode == 0 and bucket.contents() == dict.fromkeys(["labels", "moved", "sample"], b"old")
+
+
+@pytest.mark.parametrize("end", ["release", "upgrade"])
+def test_release_0_9_keeps_the_lost_changes_of_this_build(zc, bucket, end):
+    for name in "labels", "sample":
+        bucket.put(name, b"old")
+    m = bucket.mount("--prefetch", "off")
+    lose_write(bucket, m, "labels")
+    with denying(bucket, "DeleteObject"):
+        sh(m, "mv sample moved")
+    upgrade_to(m, bucket, release_binary(RELEASE_0_9))
+    if end == "upgrade":
+        upgrade_to(m, bucket, zc.binary)
+    assert lost(m) == ["labels"] and lost(m, "undone_deletions") == ["sample"]
+    zc.fails("umount", m, words=["'labels'", "'sample'"], status=1)
+    m.ended()
 
 
 # The commands that follow a rename of f.tmp, whose object has stayed in the store

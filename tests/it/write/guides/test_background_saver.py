@@ -3,6 +3,7 @@
 """zcache.background_saver, with stores that stall or fail and jobs that are interrupted."""
 
 import contextlib
+import copy
 import errno
 import io
 import os
@@ -19,6 +20,7 @@ from support.data import MIB
 from support.guides import Guide
 from support.paths import ROOT, libraries_of, python_of
 from support.recorded_bucket import BUSY, DENIED, recorded_bucket  # noqa: F401
+from support.releases import RELEASE_0_9, release_binary, release_files
 from support.zcache import HANG_S, wait_for
 
 sys.path.insert(0, f"{ROOT}/python/src")
@@ -303,6 +305,43 @@ def test_a_stored_checkpoint_removes_only_the_leftovers_up_to_its_number(bucket,
     with background_saver(Path(bucket.mount(), "run"), write_bytes, keep=keep) as save:
         save(b"5", 5)
     assert set(bucket.contents()) == {key(5), *others, *([] if keep else earlier)}
+
+
+# Prints the newest checkpoint, and saves those that its arguments name. The last save fails in the middle of the file.
+JOB_OF_A_RELEASE = """
+import sys
+from zcache import background_saver, newest_checkpoint
+def write(number, file):
+    file.write(b"%d\\0" % number)
+    if number == int(sys.argv[-1]):
+        raise MemoryError
+print(newest_checkpoint(sys.argv[1]))
+with background_saver(sys.argv[1], write) as save:
+    for number in map(int, sys.argv[2:]):
+        save(number, number)
+"""
+
+
+@pytest.mark.parametrize("next_number", [3, 4])
+def test_a_job_continues_the_checkpoints_of_release_0_9_and_back(zc, bucket, next_number):
+    def run_release(*numbers):
+        m = old.mount(f"s3://{bucket.name}", "--writable", server=bucket.proxy)
+        job = subprocess.run([sys.executable, "-c", JOB_OF_A_RELEASE, m.join("run"), *map(str, numbers)],
+                             env={**zc.env, "PYTHONPATH": package}, capture_output=True, text=True, check=False)
+        assert job.stderr.endswith("MemoryError\n") and m.umount().returncode == 0, job.stderr
+        return job.stdout.strip().removeprefix(m.path + "/")
+
+    old, package = copy.copy(zc), release_files(RELEASE_0_9, "python/src", zc.work)
+    old.binary, old.place = release_binary(RELEASE_0_9), zc.place
+    assert run_release(1, 2, 3) == "None" and list(bucket.contents()) == [key(1), key(2), key(3) + ".tmp"]
+    m = bucket.mount()
+    newest = newest_checkpoint(m.join("run"))
+    assert newest == Path(m, key(2)) and newest.read_bytes() == b"2\0"
+    with background_saver(Path(m, "run"), write_bytes) as save:
+        save(b"new\0", next_number)
+    assert m.umount().returncode == 0 and bucket.contents() == {key(2): b"2\0", key(next_number): b"new\0"}
+    bucket.put(key(5) + ".tmp.4711", b"half")
+    assert run_release(5) == key(next_number)
 
 
 def test_an_interrupted_save_uploads_nothing(bucket):
