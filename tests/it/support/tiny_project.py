@@ -9,7 +9,7 @@ from pathlib import Path
 
 from support.paths import ROOT
 
-HARNESS = ["scripts", "tests/it/support", "tests/servers", "tests/sanitizers", "tests/it/conftest.py",
+HARNESS = ["VERSION", "scripts", "tests/it/support", "tests/servers", "tests/sanitizers", "tests/it/conftest.py",
            "tests/it/pytest.ini", "tests/minimal-system", "tests/roots.sh", ".clang-format"]
 
 
