@@ -374,7 +374,8 @@ void zc_cache_drop_listing(struct zc_cache *c, struct zc_digest dir);
  * The query does not count as a use of the object. */
 uint64_t zc_cache_resident_bytes(struct zc_cache *c, struct zc_objid id);
 /* Sets the flag which says that an application has opened the object since its download, and
- * returns the previous value. The flag is initially clear, and is not stored on disk. */
+ * returns the previous value. The flag is initially clear, and is not stored on disk. Setting it
+ * also tells the eviction policy that a prefetched object is of use to this node. */
 bool zc_cobj_set_opened(struct zc_cache *c, struct zc_cobj *o, bool opened);
 
 /* Describes one resident object. The strings are not NUL-terminated. */

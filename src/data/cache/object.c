@@ -172,8 +172,11 @@ void zc_cobj_set_prefetched(struct zc_cache *c, struct zc_cobj *o)
 {
     pthread_mutex_lock(&c->lock);
     o->prefetched = true;
-    if (o->slot != SLOT_NONE)
+    if (o->slot != SLOT_NONE) {
         zc_policy_set_unread(c->policy, o->slot);
+        if (!table_slot(&c->table, o->slot)->bytes) /* a reader may have read a part of it */
+            zc_policy_set_unopened(c->policy, o->slot, true);
+    }
     pthread_mutex_unlock(&c->lock);
 }
 

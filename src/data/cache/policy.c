@@ -60,7 +60,8 @@
  * above, in queues of their own; gaps and history are common, so that one that becomes this node's
  * own, when the other node has gone, is not a newcomer. An object of which another node owns a part
  * counts as a copy while it holds more bytes than this node's own part has: the cache then takes
- * the other part away, and what is left is no copy.
+ * the other part away, and what is left is no copy. A copy that was prefetched and held only for other
+ * nodes goes before all other copies.
  *
  * Measured by tests/unit/data/cache/test_policy.c (5,000 residents of equal size; share of accesses that hit):
  *                                                this   LRU    S3-FIFO  W-TinyLFU
@@ -188,6 +189,7 @@ static void policy_set_insists(struct zc_policy *p, struct slot *s, bool insists
     struct queue *q = queue_of(p, s);
     q->insisting = q->insisting - s->insists + insists;
     s->insists = insists;
+    s->unopened &= !insists;
 }
 
 static void queue_push(struct zc_policy *p, enum place place, uint32_t i)
@@ -231,6 +233,18 @@ static void queue_unlink(struct zc_policy *p, uint32_t i)
     q->bytes -= size_of(s);
     q->unread_bytes -= size_unread(s);
     s->place = FREE;
+    s->demoted = false;
+}
+
+/* Makes the newest of a queue that is not empty its oldest, and the start of the next search. */
+static void queue_rotate(struct zc_policy *p, struct queue *q)
+{
+    struct slot *s = slot_at(p, q->newest);
+    s->prev = q->oldest;
+    slot_at(p, q->oldest)->next = q->newest;
+    q->oldest = q->newest;
+    q->newest = s->next;
+    s->next = slot_at(p, q->newest)->prev = q->hand = NONE;
 }
 
 void policy_admit(struct zc_policy *p, uint32_t i)
@@ -404,12 +418,25 @@ bool zc_policy_knows(const struct zc_policy *p, uint32_t slot)
 void zc_policy_set_own(struct zc_policy *p, uint32_t slot, uint64_t bytes)
 {
     uint32_t own = bytes >> 12 >= OWN_ALL ? OWN_ALL : (uint32_t)((bytes + 4095) >> 12);
-    policy_change(p, slot, slot_at(p, slot)->size, own);
+    struct slot *s = slot_at(p, slot);
+    bool given_up = s->own && !own;
+    policy_change(p, slot, s->size, own);
+    /* The admission rule would keep it for epochs, in place of the copies that are read here. */
+    if (given_up && s->unopened && !slot_has_priority(s)) {
+        policy_admit(p, slot);
+        queue_rotate(p, &p->parts[COPY].main);
+        s->demoted = true;
+    }
 }
 
 bool zc_policy_is_copy(const struct zc_policy *p, uint32_t slot)
 {
     return zc_policy_knows(p, slot) && slot_at(p, slot)->copy == COPY;
+}
+
+void zc_policy_set_unopened(struct zc_policy *p, uint32_t slot, bool unopened)
+{
+    slot_at(p, slot)->unopened = unopened;
 }
 
 uint64_t zc_policy_copy_bytes(const struct zc_policy *p)
@@ -556,6 +583,8 @@ void zc_policy_touch(struct zc_policy *p, uint32_t slot)
     struct slot *s = slot_at(p, slot);
     assert(s->place != FREE);
     horizon_note(&p->horizon, p->clock, s->last);
+    if (s->demoted)
+        policy_admit(p, slot);
     if (s->unread) {
         policy_first_read(p, slot);
         return;

@@ -51,6 +51,9 @@ bool zc_policy_knows(const struct zc_policy *p, uint32_t slot);
  * than that number. */
 void zc_policy_set_own(struct zc_policy *p, uint32_t slot, uint64_t bytes);
 bool zc_policy_is_copy(const struct zc_policy *p, uint32_t slot);
+/* Declares whether an object was prefetched, and only other nodes have used it; insisting also ends
+ * that. If this node gives up all of such an object, it is the next victim until it is used. */
+void zc_policy_set_unopened(struct zc_policy *p, uint32_t slot, bool unopened);
 /* These return the cached bytes that other nodes own: the total for all objects, and the number for
  * one object. */
 uint64_t zc_policy_copy_bytes(const struct zc_policy *p);

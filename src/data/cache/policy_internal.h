@@ -32,7 +32,9 @@ struct slot {
     bool preserved : 1; /* see zc_policy_preserve */
     bool unread : 1;    /* see zc_policy_set_unread */
     bool fits : 1;      /* see zc_policy_set_fits */
-    uint8_t copy;       /* its part: OWN or COPY */
+    bool unopened : 1;  /* see zc_policy_set_unopened */
+    bool demoted : 1;   /* it became a copy while it was unopened, and has not been used since */
+    uint8_t copy : 1;   /* its part: OWN or COPY */
 };
 _Static_assert(sizeof(struct slot) == 28, "28 bytes a slot are promised");
 #define OWN_ALL UINT32_MAX

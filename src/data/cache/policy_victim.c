@@ -152,6 +152,11 @@ uint32_t zc_policy_copy_victim(struct zc_policy *p, bool (*may_evict)(void *user
     if (!t->pressed)
         t->capacity = t->window.bytes + part_main_bytes(t);
     t->pressed = true;
+    if (t->main.n && slot_at(p, t->main.oldest)->demoted) {
+        uint32_t m = queue_find(p, &t->main, may_evict, user);
+        if (m != NONE && slot_at(p, m)->demoted && !slot_has_priority(slot_at(p, m)))
+            return m;
+    }
     return part_victim(p, t, NULL, true, may_evict, user);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Usage information for `zcache status`: how much of an object is cached, and whether an
- * application has opened it. Nothing here affects eviction. */
+ * application has opened it. */
 #include "data/cache/cache_priv.h"
 
 /* Returns the cached bytes of an incomplete object. */
@@ -46,6 +46,8 @@ bool zc_cobj_set_opened(struct zc_cache *c, struct zc_cobj *o, bool opened)
     if (o->slot != SLOT_NONE) {
         struct slot *s = table_slot(&c->table, o->slot);
         s->flags = (s->flags & ~(uint32_t)SLOT_OPENED) | (opened ? SLOT_OPENED : 0);
+        if (opened)
+            zc_policy_set_unopened(c->policy, o->slot, false);
     }
     pthread_mutex_unlock(&c->lock);
     return was;

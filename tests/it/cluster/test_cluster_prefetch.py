@@ -112,6 +112,21 @@ def test_prefetch_leaves_space_for_the_files_that_a_reader_owns(site):
     assert site.run(readers, divide(keys[::-1], 2), workers=40).store <= 0.02
 
 
+@pytest.mark.parametrize(("nodes", "folder", "options"), [
+    pytest.param(4, 256, [], marks=pytest.mark.in_gate), (4, 16, []), (6, 1536, []), (4, 256, ["--prefetch", "off"])])
+def test_files_prefetched_for_others_leave_space_for_a_nodes_own_reads(site, nodes, folder, options):
+    """Each cache holds two shares: the files that its node owns, and those that it reads in every epoch."""
+    keys = fill(site, data_set(256 * nodes, folder, 32 << 10))
+    mounts, shares = site.start(nodes, "--cache-size", "16MiB", *options), divide(keys, nodes)
+    site.run(mounts, shares)
+    for m, share in zip(mounts, shares, strict=True):
+        for key in share:
+            with open(m.join(key), "rb") as f:
+                os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    costs = site.run(mounts, shares, workers=64)
+    assert costs.between <= 0.05 and costs.store == 0, costs
+
+
 def test_readers_without_a_share_prefetch_into_the_cache_nodes(site):
     keys = fill(site, data_set(1600, 400))
     site.start(2)

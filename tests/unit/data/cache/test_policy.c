@@ -692,6 +692,42 @@ static void test_copies_go_first(void **state)
     free(m);
 }
 
+/* All objects are held for their owners at first, and then given up. */
+static void test_copies_held_only_for_others_go_before_other_copies(void **state)
+{
+    enum { ALL = 300, OPEN = 1, READ, WARMED, IN_PART, USED, RETURNED, SPECIAL };
+    static const uint32_t first[] = {ALL - 1, ALL / 2, SPECIAL}; /* ALL - 1 is in the window */
+    struct model *m = calloc(1, sizeof(*m));
+    assert_non_null(m);
+    assert_int_equal(zc_policy_new((uint64_t)ALL * MEAN, &m->policy), 0);
+    for (uint32_t i = 0; i < ALL; i++) {
+        assert_int_equal(zc_policy_add(m->policy, i, i, MEAN), 0);
+        zc_policy_touch(m->policy, i);
+        zc_policy_set_unopened(m->policy, i, (i && i <= SPECIAL) || i == first[0] || i == first[1]);
+        m->state[i] = 1;
+        m->n++;
+    }
+    zc_policy_set_unopened(m->policy, READ, false);
+    zc_policy_insist(m->policy, WARMED);
+    zc_policy_touch(m->policy, WARMED); /* the owner's pull, after which it does not insist */
+    for (uint32_t i = 0; i < ALL; i++)
+        zc_policy_set_own(m->policy, i, i == IN_PART ? 1 : 0);
+    m->held[OPEN] = 1;
+    m->n_held = 1;
+    zc_policy_touch(m->policy, USED);
+    zc_policy_set_own(m->policy, RETURNED, UINT64_MAX);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(zc_policy_victim(m->policy, ZC_POLICY_NEW, model_may_evict, m), first[i]);
+        model_remove(m, first[i]);
+    }
+    m->held[OPEN] = 0;
+    m->n_held = 0;
+    assert_int_equal(zc_policy_copy_victim(m->policy, model_may_evict, m), OPEN);
+    model_drain(m);
+    zc_policy_free(m->policy);
+    free(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -708,6 +744,7 @@ int main(void)
         cmocka_unit_test(test_no_state_is_for_ever),
         cmocka_unit_test(test_random_operations),
         cmocka_unit_test(test_copies_go_first),
+        cmocka_unit_test(test_copies_held_only_for_others_go_before_other_copies),
         cmocka_unit_test(test_refusals_cost_little),
         cmocka_unit_test(test_search_does_not_grow_with_the_cache),
         cmocka_unit_test(test_a_huge_window_drains_in_steps),
