@@ -356,6 +356,8 @@ def test_a_node_that_gossips_but_cannot_be_asked(make, data):
     assert usual > 0
     for how in ("prohibit", "unreachable", "blackhole"):
         forget(cluster, 0, paths)
+        # A node that is still excluded for an earlier fault would get no request that could fail.
+        wait_for(lambda: cluster.peers(0)["aside"] == 0, 60, 0.1, "a node stays excluded")
         before = cluster.peers(0)
         admit = cluster.net.refuse(how, 0, 2)
         try:
