@@ -730,7 +730,8 @@ def test_certificates_of_ones_own(make, data, work):
     cluster = make(2)
     cluster.options = ["--tls-ca", ca, "--tls-cert", cert, "--tls-key", key]
     nodes = cluster.start_all()
-    read_all(nodes, data, paths=["large/0"])
+    for node in nodes:  # at the same moment, both might download the file's first blocks
+        read_all([node], data, paths=["large/0"])
     assert all_peers(cluster, "bytes_in") >= data.sizes["large/0"]
 
     def ask(*options):
