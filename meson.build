@@ -1,8 +1,9 @@
+# gnu2x selects C23. Unlike gnu23, it is a name that the meson, GCC and clang of Debian 12 know too.
 project('zcache', 'c',
   version: files('VERSION'),
   license: 'Apache-2.0',
   meson_version: '>=0.61.0',
-  default_options: ['c_std=gnu17', 'warning_level=2', 'buildtype=debugoptimized', 'b_pie=true'])
+  default_options: ['c_std=gnu2x', 'warning_level=2', 'buildtype=debugoptimized', 'b_pie=true'])
 
 cc = meson.get_compiler('c')
 add_project_arguments(

@@ -334,7 +334,8 @@ static void test_bytes_held_by_strangers(void **state)
 {
     (void)state;
     enum { STRANGERS = 4 };
-    static const uint8_t head[13] = "\xf4\x06zcache\x0a\x01\x3f\xff\xff"; /* 20 MiB to come */
+    /* 20 MiB to come */
+    static const uint8_t head[] = {0xf4, 6, 'z', 'c', 'a', 'c', 'h', 'e', 10, 1, 0x3f, 0xff, 0xff};
     static uint8_t zeros[ZC_MIB];
     struct at home = start(&(struct opts){.name = "home", .key = HEX_A});
     struct at friend = start(&(struct opts){.name = "friend", .key = HEX_A, .seed = home.port});

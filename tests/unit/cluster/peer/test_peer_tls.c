@@ -20,7 +20,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-static const uint8_t id_a[16] = "0123456789abcdef", id_b[16] = "fedcba9876543210";
+static const uint8_t id_a[] = "0123456789abcdef", id_b[] = "fedcba9876543210";
 static const uint8_t key_1[32] = "thirty-two bytes, all of a key.";
 static const uint8_t key_2[32] = "thirty-two bytes, all of a key!";
 
