@@ -64,7 +64,7 @@ class Alluxio:
 
     def _command(self, prefix, program, *arguments, **settings):
         options = [f"-D{k}={v}" for k, v in {**self.settings, **settings}.items()]
-        return [*prefix, hdfs.java(), *hdfs.OPENS, *hdfs.SMALL, *options, "-cp",
+        return [*prefix, hdfs.java(hdfs.OLD_VERSION), *hdfs.OPENS, *hdfs.SMALL, *options, "-cp",
                 f"{self.folder}:{s3a.classpath('alluxio')}", program, *arguments]
 
     def _start(self, prefix, program, **settings):

@@ -65,8 +65,11 @@ def die_with_us():
     LIBC.prctl(1, signal.SIGKILL)
 
 
-def java():
-    home = os.environ.get("JAVA_HOME")
+def java(version=VERSION):
+    """Returns the Java for a release of Hadoop. Those before 3.4.3 call Subject.getSubject, which fails from Java 23
+    on, so they get Debian's Java."""
+    is_old = tuple(map(int, version.split("."))) < (3, 4, 3)
+    home = "/usr/lib/jvm/default-java" if is_old else os.environ.get("JAVA_HOME")
     return os.path.join(home, "bin", "java") if home else "java"
 
 
@@ -81,7 +84,7 @@ def router_jar():
 
 def archive(version=VERSION):
     """The file with Hadoop's classes as the JVM has parsed them. It holds for one JVM and one class path."""
-    jvm = os.path.realpath(shutil.which(java()))
+    jvm = os.path.realpath(shutil.which(java(version)))
     made_for = f"{jvm} {os.path.getmtime(jvm)} {classpath(version)}"
     return os.path.join(CACHE, f"hdfs-{version}-{zlib.crc32(made_for.encode()):08x}.jsa")
 
@@ -108,7 +111,7 @@ def make_archive():
 def java_with_hadoop(conf, version=VERSION):
     """A command up to the main class. The jars come first, as in the archive."""
     shared = [f"-XX:SharedArchiveFile={archive(version)}"] if os.path.exists(archive(version)) else []
-    return [java(), *OPENS, *SMALL, *shared, "-cp", f"{classpath(version)}:{conf}"]
+    return [java(version), *OPENS, *SMALL, *shared, "-cp", f"{classpath(version)}:{conf}"]
 
 
 def site(properties):
@@ -131,7 +134,7 @@ class Daemon:
         self.process = None
 
     def start(self):
-        command = [java(), *OPENS, *SMALL, "-cp", self.cp] if self.cp else self.cluster.java()
+        command = [java(OLD_VERSION), *OPENS, *SMALL, "-cp", self.cp] if self.cp else self.cluster.java()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
                 ["nice", "-n", "5", *command, *self.cluster.jvm,
