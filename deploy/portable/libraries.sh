@@ -106,10 +106,11 @@ configure_static() {
         --disable-shared --enable-static --disable-dependency-tracking "$@"
 }
 
+# CMake 4 refuses projects that ask for the policies of a release before 3.5, as jansson does.
 cmake_install() { # SOURCE-DIRECTORY CMAKE-OPTION...
     cmake -G Ninja -B build-static -S "$@" -DCMAKE_SYSTEM_NAME=Linux -DCMAKE_SYSTEM_PROCESSOR="$arch" \
         -DCMAKE_INSTALL_PREFIX="$prefix" -DCMAKE_INSTALL_LIBDIR=lib -DCMAKE_PREFIX_PATH="$prefix" \
-        -DBUILD_SHARED_LIBS=OFF -DBUILD_TESTING=OFF
+        -DBUILD_SHARED_LIBS=OFF -DBUILD_TESTING=OFF -DCMAKE_POLICY_VERSION_MINIMUM=3.5
     ninja -C build-static install
 }
 
