@@ -124,13 +124,35 @@ configure() {
     meson setup "${mode[@]}" "$dir" "$root" "$(fuse_option)" "$@"
 }
 
-# install_python NAME PACKAGE==VERSION...: puts packages that Debian does not have into $cache/NAME
+# find_python VERSION: prints the path of that Python. If it is not in PATH, it is installed from conda-forge.
+find_python() {
+    local prefix=$cache/python-$1
+    "python$1" -c 'import sys; print(sys.executable)' 2>/dev/null && return
+    if [ ! -x "$prefix/bin/python$1" ]; then
+        command -v micromamba >/dev/null ||
+            die "Python $1 is missing: put python$1 in PATH, or micromamba, which can install it"
+        say "installing Python $1"
+        micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "python=$1" >&2 ||
+            die "micromamba could not install Python $1: put python$1 in PATH"
+    fi
+    echo "$prefix/bin/python$1"
+}
+
+# install_python [--for VERSION|debian] NAME PACKAGE==VERSION...: puts packages that Debian does not have into a virtual
+# environment, $cache/NAME. By default, its Python is that of .python-version.
 install_python() {
-    local folder=$cache/$1
+    local version folder python=/usr/bin/python3
+    version=$(<"$root/.python-version")
+    if [ "$1" = --for ]; then
+        version=$2
+        shift 2
+    fi
+    folder=$cache/$1
     shift
-    [ "$(cat "$folder/installed" 2>/dev/null)" != "$*" ] || return 0
+    [ "$(cat "$folder/installed" 2>/dev/null)" != "$version $*" ] || [ ! -x "$folder/bin/python" ] || return 0
+    [ "$version" = debian ] || python=$(find_python "$version") || exit
     say "installing $*"
-    /usr/bin/python3 -m venv --clear "$folder"
+    "$python" -m venv --clear "$folder"
     "$folder/bin/pip" install --quiet --disable-pip-version-check "$@"
-    echo "$*" >"$folder/installed"
+    echo "$version $*" >"$folder/installed"
 }

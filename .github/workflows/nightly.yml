@@ -27,6 +27,9 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2 # for the releases of Python that Debian 12 lacks
+        with:
+          init-shell: none
       - run: scripts/test nightly
         env:
           ZCACHE_IT_DIR: /var/tmp/it

@@ -36,6 +36,10 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2 # for the releases of Python that Debian 12 lacks
+        if: matrix.name == 'linters'
+        with:
+          init-shell: none
       - run: ${{ matrix.command }}
       - uses: actions/upload-artifact@v4
         if: failure()
