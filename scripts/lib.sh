@@ -127,7 +127,7 @@ configure() {
 # find_python VERSION: prints the path of that Python. If it is not in PATH, it is installed from conda-forge.
 find_python() {
     local prefix=$cache/python-$1
-    "python$1" -c 'import sys; print(sys.executable)' 2>/dev/null && return
+    "python$1" -c 'import os, sys; print(os.path.realpath(sys.executable))' 2>/dev/null && return
     if [ ! -x "$prefix/bin/python$1" ]; then
         command -v micromamba >/dev/null ||
             die "Python $1 is missing: put python$1 in PATH, or micromamba, which can install it"
@@ -153,6 +153,7 @@ install_python() {
     [ "$version" = debian ] || python=$(find_python "$version") || exit
     say "installing $*"
     "$python" -m venv --clear "$folder"
-    "$folder/bin/pip" install --quiet --disable-pip-version-check "$@"
+    # httpcore2 2.19 cannot connect if a timeout, such as HF_HUB_ETAG_TIMEOUT, is longer than 24 days.
+    "$folder/bin/pip" install --quiet --disable-pip-version-check --constraint <(echo 'httpcore2<2.19') "$@"
     echo "$version $*" >"$folder/installed"
 }
