@@ -19,7 +19,7 @@ import pytest
 from servers import s3
 from support.guides import code_blocks
 from support.loopback import Nodes
-from support.paths import ROOT, python_of
+from support.paths import ROOT, libraries_of, python_of
 from support.ranks import environment
 from support.recorded_bucket import save_in_place
 from support.zcache import alive, mounts_below, wait_for
@@ -138,6 +138,15 @@ def test_the_demo_needs_no_account_and_leaves_nothing_behind(zc, temporary, has_
     [shown] = [block for block in code_blocks(Path(ROOT, "README.md").read_text("utf-8"), "text") if "epoch 1" in block]
     assert re.sub(r"\d[\d,.]*", "N", output) == re.sub(r"\d[\d,.]*", "N", shown)
     assert not mounts_below(str(temporary)) and not list(temporary.glob("zcache-demo*"))
+
+
+@pytest.mark.full
+def test_the_demo_runs_with_the_current_python_and_pytorch(zc, temporary):
+    """From Python 3.14 on, the workers of a DataLoader import the program again and get a pickle of the data set."""
+    env = {**environment(zc), "TMPDIR": str(temporary)}
+    env["PYTHONPATH"] += ":" + libraries_of("mosaic")  # for torchvision
+    output = python(env, EXAMPLES / "demo", "--images", 100, interpreter=python_of("writers-full"))
+    assert [size > 0 for size in downloads(output).values()] == [True, False, False], output
 
 
 def test_the_demo_names_an_inactive_virtual_environment_as_a_cause_of_a_missing_zcache(work):

@@ -45,12 +45,14 @@ for shard in range(9):
 """
 
 
-@pytest.mark.parametrize(("suffix", "workers", "accelerate"), [
-    pytest.param("tar", 5, "", marks=pytest.mark.nightly),  # one worker of rank 1 has no shard
-    pytest.param("parquet", 2, "", marks=pytest.mark.full),
-    pytest.param("parquet", 0, "accelerate", marks=pytest.mark.full)])
-def test_two_ranks_keep_their_uneven_shards_and_train_like_one_process(zc, suffix, workers, accelerate):
-    python, folder = (sys.executable, "examples") if suffix == "tar" else (python_of("writers-full"), "datasets")
+@pytest.mark.parametrize(("pytorch", "suffix", "workers", "accelerate"), [
+    pytest.param("debian", "tar", 5, "", marks=pytest.mark.nightly),  # one worker of rank 1 has no shard
+    pytest.param("current", "tar", 2, "", marks=pytest.mark.full),  # its workers are not forks of their rank
+    pytest.param("current", "parquet", 2, "", marks=pytest.mark.full),
+    pytest.param("current", "parquet", 0, "accelerate", marks=pytest.mark.full)])
+def test_two_ranks_keep_their_uneven_shards_and_train_like_one_process(zc, pytorch, suffix, workers, accelerate):
+    python = sys.executable if pytorch == "debian" else python_of("writers-full")
+    folder = "examples" if suffix == "tar" else "datasets"
     [libraries] = glob.glob(f"{s3.CACHE}/{folder}/lib/python3*/site-packages")
     env = {**environment(zc), "LIBRARIES": libraries, "ACCELERATE": accelerate, "HF_HUB_OFFLINE": "1",
            "HF_HOME": zc.work + "/hf"}
