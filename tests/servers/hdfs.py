@@ -83,9 +83,10 @@ def router_jar():
 
 
 def archive(version=VERSION):
-    """The file with Hadoop's classes as the JVM has parsed them. It holds for one JVM and one class path."""
+    """The file with Hadoop's classes as the JVM has parsed them. It holds for one JVM, one set of open modules and
+    one class path."""
     jvm = os.path.realpath(shutil.which(java(version)))
-    made_for = f"{jvm} {os.path.getmtime(jvm)} {classpath(version)}"
+    made_for = f"{jvm} {os.path.getmtime(jvm)} {OPENS} {classpath(version)}"
     return os.path.join(CACHE, f"hdfs-{version}-{zlib.crc32(made_for.encode()):08x}.jsa")
 
 
@@ -103,7 +104,7 @@ def make_archive():
                 names.update(dict.fromkeys(line.partition(" id:")[0].strip() for line in f if "source:" not in line))
         with open(f"{folder}/all", "w", encoding="utf-8") as f:
             f.writelines(f"{name}\n" for name in names)
-        subprocess.run([java(), "-Xshare:dump", "-XX:+UseSerialGC", f"-XX:SharedClassListFile={folder}/all",
+        subprocess.run([java(), *OPENS, "-Xshare:dump", "-XX:+UseSerialGC", f"-XX:SharedClassListFile={folder}/all",
                         f"-XX:SharedArchiveFile={folder}/jsa", "-cp", classpath()], check=True, capture_output=True)
         os.rename(f"{folder}/jsa", archive())
 

@@ -15,7 +15,7 @@ REPOSITORY = os.path.join(CACHE, "m2")
 def dependency(goal, *options):
     """Runs a goal of Maven's dependency plugin, with up to three attempts."""
     command = ["mvn", "-B", "-q", f"-Dmaven.repo.local={REPOSITORY}", *options,
-               f"org.apache.maven.plugins:maven-dependency-plugin:3.6.1:{goal}"]
+               f"org.apache.maven.plugins:maven-dependency-plugin:3.11.0:{goal}"]
     for pause in 0, 2, 2:
         time.sleep(pause)
         r = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
