@@ -22,6 +22,8 @@ from torch.nn.utils import parameters_to_vector
 sys.path += [str(Path(__file__).resolve().parents[2] / "examples"), *os.environ["LIBRARIES"].split(":")]
 import shards
 
+torch.set_default_dtype(torch.float64)  # also in workers that import this program
+
 
 class ComparedEpochs:
     def __init__(self):
@@ -52,6 +54,5 @@ class ComparedEpochs:
 
 
 if __name__ == "__main__":
-    torch.set_default_dtype(torch.float64)
     shards.train_epoch = ComparedEpochs()
     shards.main()
