@@ -121,7 +121,8 @@ configure() {
     shift
     fuse_refresh
     [ ! -e "$dir/build.ninja" ] || mode=(--reconfigure)
-    meson setup "${mode[@]}" "$dir" "$root" "$(fuse_option)" "$@"
+    # A directory that exists would keep the C standard with which it was made.
+    meson setup "${mode[@]}" "$dir" "$root" "$(fuse_option)" -Dc_std=gnu2x "$@"
 }
 
 # find_python VERSION: prints the path of that Python. If it is not in PATH, it is installed from conda-forge.
