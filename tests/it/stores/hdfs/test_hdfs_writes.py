@@ -176,7 +176,8 @@ def test_a_file_larger_than_the_cache_can_be_saved_and_appended_to_but_not_overw
     now = m.status()
     assert now["backend"]["sent_bytes"] - before == 4000
     assert now["cache"]["used_bytes"] <= 390 * MIB
-    m.umount()
+    zc.fails("umount", m, words="ckpt", status=1)  # it reports the refused write
+    m.over = True
     hdfs_cluster.delete("/larger")
 
 
