@@ -112,7 +112,9 @@ def make_archive():
 def java_with_hadoop(conf, version=VERSION):
     """A command up to the main class. The jars come first, as in the archive."""
     shared = [f"-XX:SharedArchiveFile={archive(version)}"] if os.path.exists(archive(version)) else []
-    return [java(version), *OPENS, *SMALL, *shared, "-cp", f"{classpath(version)}:{conf}"]
+    # Java 25 would warn on standard output that a source file's modules differ from the archive's.
+    logging = ["-Xlog:disable", "-Xlog:all=warning:stderr"]
+    return [java(version), *OPENS, *SMALL, *logging, *shared, "-cp", f"{classpath(version)}:{conf}"]
 
 
 def site(properties):
