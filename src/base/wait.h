@@ -52,6 +52,9 @@ struct zc_waits {
     /* The subsets of these waits during which a limit was reached. */
     struct zc_wait_clock read_ahead;    /* the file's read-ahead window was full */
     struct zc_wait_clock buffer_memory; /* the memory pool was full */
+    /* The subsets of `listings` that are spent in sources that are close-to-open by default. */
+    struct zc_wait_clock close_to_open; /* all lookups and listings */
+    struct zc_wait_clock known_files;   /* the lookups of files whose names were cached */
     /* Limits that hold background work back, whether or not an application waits for it. */
     struct zc_wait_clock upload_parts;    /* a file had as many parts in flight as it may */
     struct zc_wait_clock prefetch_files;  /* a prefetch engine had as many files in flight */

@@ -396,6 +396,7 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
     zc_autofree char *location = zc_alias_location(s);
     if (!location)
         return zc_error_set(err, -ENOMEM, "no memory");
+    bool by_default = !d->cfg->server && zc_plan_defaults_to_close_to_open(d->cfg->plan, s->plan);
     struct zc_vfs_source_config cfg = {
         .at = s->root,
         .be = s->top ? s->top : s->be,
@@ -411,7 +412,9 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
         .attrs = s->attrs,
         .persists_attrs = s->persist != NULL,
         .global_locks = o->global_locks,
-        .ttl_ns = o->metadata_ttl,
+        .close_to_open = by_default || o->metadata_ttl == ZC_TTL_CLOSE_TO_OPEN,
+        .close_to_open_is_default = by_default,
+        .ttl_ns = zc_mount_opts_ttl_ns(o),
         .negative_ttl_ns = o->negative_metadata_ttl,
         .uid = o->uid,
         .gid = o->gid,

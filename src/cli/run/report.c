@@ -164,6 +164,13 @@ void run_report_print_summary(const struct run_report *report)
         if (first || seconds >= REPORT_SHORTEST_WAIT_S)
             zc_buf_addf(&out, "%s %.1f s for %s", first ? "" : ",", seconds, cause->text);
     }
+    for (size_t i = json_array_size(report->counters); i-- > 0;) {
+        const char *advice = zc_json_text(json_array_get(report->counters, i), "advice");
+        if (*advice) {
+            zc_buf_addf(&out, "\nzcache: %s", advice);
+            break;
+        }
+    }
     if (!out.failed)
         fprintf(stderr, "%s\n", out.p);
 }

@@ -188,8 +188,11 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},
     {"metadata-ttl", 0, ZC_OPT_TTL, AT(metadata_ttl), "TIME",
      "How long listings and attributes are valid: seconds, a time such as 5m, 'indefinite' for "
-     "data that does not change, or 'minimal'. Default: 60.",
-     .flags = ZC_OPT_SOURCE, .group = GROUP_METADATA},
+     "data that does not change, 'close-to-open' to ask the store at each open, or 'minimal' to "
+     "check its directories too. Default: 60; close-to-open for a writable source without a "
+     "cluster "
+     "or --write-back.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_CLOSE_TO_OPEN, .group = GROUP_METADATA},
     {"negative-metadata-ttl", 0, ZC_OPT_TTL, AT(negative_metadata_ttl), "TIME",
      "How long failed lookups are cached. Default: as --metadata-ttl.", .flags = ZC_OPT_SOURCE,
      .group = GROUP_METADATA},
@@ -460,7 +463,7 @@ void zc_mount_opts_init(struct zc_mount_opts *o)
         .gid = ZC_ID_UNSET,
         .file_mode = ZC_ID_UNSET,
         .dir_mode = ZC_ID_UNSET,
-        .metadata_ttl = 60 * ZC_NS_PER_S,
+        .metadata_ttl = ZC_METADATA_TTL_NS,
         .negative_metadata_ttl = -1,
         .read_timeout = 60 * ZC_NS_PER_S,
         .write_timeout = 300 * ZC_NS_PER_S,
@@ -545,6 +548,11 @@ int zc_serve_opts_check(const struct zc_mount_opts *o, zc_opt_rows given, struct
             return zc_error_set(err, -EINVAL, "--%s has no effect without a mount: omit it",
                                 mount_rows[i].name);
     }
+    if (o->metadata_ttl == ZC_TTL_CLOSE_TO_OPEN)
+        return zc_error_option(err, "metadata-ttl",
+                               ZC_TTL_CLOSE_TO_OPEN_NAME
+                               " has no effect without a mount: use "
+                               "'minimal' to ask the store for each request");
     if (o->s3_gateway || o->hdfs_gateway || zc_cluster_wanted(o) || o->keep_cache)
         return 0;
     return zc_error_set(err, -EINVAL,

@@ -31,7 +31,8 @@ struct zc_mount_opts {
     bool read_only, allow_other, foreground;
     bool frozen;                            /* names and data never change; implies metadata_ttl */
     uint32_t uid, gid, file_mode, dir_mode; /* ZC_ID_UNSET: not given */
-    /* In nanoseconds. negative_metadata_ttl is -1 if it follows metadata_ttl. */
+    /* In nanoseconds. metadata_ttl may be ZC_TTL_CLOSE_TO_OPEN; see zc_mount_opts_ttl_ns.
+     * negative_metadata_ttl is -1 if it follows metadata_ttl. */
     int64_t metadata_ttl, negative_metadata_ttl;
     int64_t read_timeout; /* ns */
     /* Can also be set per source, like write_timeout. */
@@ -94,6 +95,17 @@ void zc_mount_opts_init(struct zc_mount_opts *o);
  * daemon runs as. Returns 0, or -EINVAL with a message. */
 int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
                          struct zc_error *err);
+#define ZC_METADATA_TTL_NS (60 * ZC_NS_PER_S) /* the default */
+/* Returns the TTL as a duration. That of a close-to-open source applies only to its directories, its
+ * gateways and background work. */
+static inline int64_t zc_mount_opts_ttl_ns(const struct zc_mount_opts *o)
+{
+    return o->metadata_ttl == ZC_TTL_CLOSE_TO_OPEN ? ZC_METADATA_TTL_NS : o->metadata_ttl;
+}
+static inline bool zc_mount_opts_caches_no_files(const struct zc_mount_opts *o)
+{
+    return o->metadata_ttl == 0 || o->metadata_ttl == ZC_TTL_CLOSE_TO_OPEN;
+}
 /* Rejects the options that need a mount, and a server that would be of no use. Returns 0, or
  * -EINVAL with a message. */
 int zc_serve_opts_check(const struct zc_mount_opts *o, zc_opt_rows given, struct zc_error *err);

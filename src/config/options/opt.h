@@ -35,7 +35,11 @@ enum zc_opt_type {
 #define ZC_OPT_OBSOLETE 64u /* obsolete: accepted for compatibility and ignored */
 #define ZC_OPT_FUSE 128u    /* has no effect without a mount */
 
-#define ZC_OPT_ENDLESS 256u /* a duration that may also be "indefinite" (INT64_MAX) */
+#define ZC_OPT_ENDLESS 256u       /* a duration that may also be "indefinite" (INT64_MAX) */
+#define ZC_OPT_CLOSE_TO_OPEN 512u /* a TTL that may also be ZC_TTL_CLOSE_TO_OPEN */
+
+#define ZC_TTL_CLOSE_TO_OPEN (-2)
+#define ZC_TTL_CLOSE_TO_OPEN_NAME "close-to-open"
 
 struct zc_opt {
     const char *name; /* long name, without the dashes */

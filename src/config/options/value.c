@@ -92,17 +92,25 @@ static bool value_is_endless(const char *s)
     return false;
 }
 
-static int value_ttl(const char *s, int64_t *out)
+static int value_ttl(const struct zc_opt *o, const char *s, int64_t *out, struct zc_error *err)
 {
-    if (value_is_endless(s) || strcmp(s, "-1") == 0) {
+    bool has_mode = o->flags & ZC_OPT_CLOSE_TO_OPEN;
+    int r = 0;
+    if (value_is_endless(s) || strcmp(s, "-1") == 0)
         *out = INT64_MAX;
-        return 0;
-    }
-    if (strcasecmp(s, "minimal") == 0) {
+    else if (strcasecmp(s, "minimal") == 0)
         *out = 0;
+    else if (has_mode && strcasecmp(s, ZC_TTL_CLOSE_TO_OPEN_NAME) == 0)
+        *out = ZC_TTL_CLOSE_TO_OPEN;
+    else
+        r = zc_parse_duration(s, out);
+    if (r == 0)
         return 0;
-    }
-    return zc_parse_duration(s, out);
+    return value_bad(o, s, r,
+                     has_mode ? "a number of seconds, a time such as 5m, 'indefinite', "
+                                "'" ZC_TTL_CLOSE_TO_OPEN_NAME "' or 'minimal'"
+                              : "a number of seconds, a time such as 5m, 'indefinite' or 'minimal'",
+                     err);
 }
 
 /* Parses a numeric ID, or a user or group name that this machine can resolve. */
@@ -292,12 +300,7 @@ int zc_opt_store(const struct zc_opt *o, const char *s, void *values, struct zc_
     case ZC_OPT_UINT:
         return value_number(o, s, at, err);
     case ZC_OPT_TTL:
-        r = value_ttl(s, at);
-        return r < 0
-                   ? value_bad(o, s, r,
-                               "a number of seconds, a time such as 5m, 'indefinite' or 'minimal'",
-                               err)
-                   : 0;
+        return value_ttl(o, s, at, err);
     case ZC_OPT_RATIO:
         r = zc_parse_ratio(s, at);
         return r < 0 ? value_bad(o, s, r, "a share such as 0.1 or 10%", err) : 0;
@@ -355,9 +358,11 @@ bool zc_opt_text(const struct zc_opt *o, const void *values, struct zc_buf *out)
         ns = *(const int64_t *)at;
         if (ns == INT64_MAX)
             zc_buf_adds(out, "indefinite");
+        else if (ns == ZC_TTL_CLOSE_TO_OPEN)
+            zc_buf_adds(out, ZC_TTL_CLOSE_TO_OPEN_NAME);
         else
             zc_buf_addf(out, "%lldns", (long long)ns);
-        return ns >= 0;
+        return ns >= 0 || ns == ZC_TTL_CLOSE_TO_OPEN;
     case ZC_OPT_RATIO:
         zc_buf_addf(out, "%.15f", *(const double *)at);
         return true;

@@ -3,6 +3,7 @@
 
 #include "base/at.h"
 #include "base/path.h"
+#include "config/options/clusteropts.h"
 #include "config/options/limits.h"
 #include "config/source/hub_cache.h"
 #include "config/source/plan_internal.h"
@@ -155,7 +156,8 @@ static void source_overrule(struct zc_plan_source *s, const struct zc_mount_opts
             *taken &= ~source_bit(other);
         }
     }
-    if (source_says(s, "metadata-ttl") && s->o.metadata_ttl == 0 && !source_says(s, negative->name))
+    if (source_says(s, "metadata-ttl") && zc_mount_opts_caches_no_files(&s->o) &&
+        !source_says(s, negative->name))
         zc_opt_copy(negative, &s->o, own);
 }
 
@@ -360,6 +362,14 @@ bool zc_plan_source_skips_writable(const struct zc_plan_source *s, struct zc_err
                  "/%.200s is read-only, because %s:// sources do not inherit 'writable': %s", s->at,
                  s->src.kind->scheme, remedy);
     return true;
+}
+
+/* The nodes of a cluster notify each other of their changes, and --write-back exists to avoid waits
+ * for the store. */
+bool zc_plan_defaults_to_close_to_open(const struct zc_plan *p, const struct zc_plan_source *s)
+{
+    return s->o.writable && !s->o.write_back && !zc_cluster_wanted(&p->o) &&
+           !args_have(&s->args, "metadata-ttl") && !args_have(&p->args, "metadata-ttl");
 }
 
 int zc_plan_source_finish(const struct zc_plan *p, struct zc_plan_source *s, struct zc_error *err)

@@ -64,6 +64,8 @@ int zc_plan_source_new(const char *at, const char *text, struct zc_plan_source *
 void zc_plan_source_free(struct zc_plan_source *s);
 /* Gives such a source the defaults of a finished plan, and validates it. */
 int zc_plan_source_finish(const struct zc_plan *p, struct zc_plan_source *s, struct zc_error *err);
+/* Returns true if a finished source of a FUSE mount is close-to-open although no option says so. */
+bool zc_plan_defaults_to_close_to_open(const struct zc_plan *p, const struct zc_plan_source *s);
 /* Returns true, with a note for the user, if a finished source would stay read-only in a mount that is
  * writable (zc_source_kind.own_writable). */
 bool zc_plan_source_skips_writable(const struct zc_plan_source *s, struct zc_error *note);

@@ -276,9 +276,9 @@ int zc_source_opts_finish(const struct zc_mount_opts *o, zc_opt_rows given,
         return zc_error_option(err, "global-locks",
                                "and --write-back exclude each other: the next holder "
                                "of a lock file would miss the files that are not uploaded yet");
-    if (o->negative_metadata_ttl >= 0 && o->metadata_ttl == 0 && o->negative_metadata_ttl > 0)
+    if (o->negative_metadata_ttl > 0 && zc_mount_opts_caches_no_files(o))
         return zc_error_option(err, "negative-metadata-ttl",
-                               "has no effect with --metadata-ttl minimal, "
-                               "which caches no names");
+                               "has no effect with --metadata-ttl %s, which caches no names",
+                               o->metadata_ttl ? ZC_TTL_CLOSE_TO_OPEN_NAME : "minimal");
     return 0;
 }

@@ -8,6 +8,7 @@
 #include "base/thread.h"
 #include "control/client/job.h"
 #include "daemon/internal.h"
+#include "daemon/status/close_to_open_hint.h"
 #include "daemon/status/status.h"
 
 #include <errno.h>
@@ -132,10 +133,11 @@ void zc_supervisor_send_counters(struct zc_daemon *d)
         return;
     json_auto_t *status = zc_daemon_status_json(d);
     zc_autofree char *text = zc_json_line(json_pack(
-        "{s:O* s:O* s:{s:O*} s:{s:O*} s:s*}", "backend", zc_json_at(status, "backend"), "waits",
-        zc_json_at(status, "waits"), "cluster", "peer", zc_json_at(status, "cluster.peer"), "stage",
-        "leftovers", zc_json_at(status, "stage.leftovers"), "writable_with",
-        supervisor_writable_with(status)));
+        "{s:O* s:O* s:{s:O*} s:{s:O*} s:s* s:s*}", "backend", zc_json_at(status, "backend"),
+        "waits", zc_json_at(status, "waits"), "cluster", "peer", zc_json_at(status, "cluster.peer"),
+        "stage", "leftovers", zc_json_at(status, "stage.leftovers"), "writable_with",
+        supervisor_writable_with(status), "advice",
+        zc_close_to_open_slows_job(status) ? ZC_CLOSE_TO_OPEN_ADVICE : NULL));
     supervisor_send(d, ZC_SUPERVISOR_COUNTERS, text);
 }
 

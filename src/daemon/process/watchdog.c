@@ -14,6 +14,8 @@
 #include "base/log.h"
 #include "base/worker.h"
 #include "control/client/mntinfo.h"
+#include "daemon/status/close_to_open_hint.h"
+#include "daemon/status/status.h"
 
 #include <fcntl.h>
 #include <poll.h>
@@ -29,6 +31,7 @@ struct zc_watch {
     struct stat log; /* the log file at the last check */
     int mounts;      /* the mount table, which is pollable for changes */
     enum watch_place place;
+    bool has_advised; /* see watch_advise */
 };
 
 static void watch_log(struct zc_watch *w)
@@ -43,6 +46,22 @@ static void watch_log(struct zc_watch *w)
             return; /* the directory is gone too; retry at the next check */
     }
     w->log = now;
+}
+
+/* Logs the advice for a job that close-to-open slows down, once. It needs only the wait clocks, which
+ * are cheaper to read than the whole status. */
+static void watch_advise(struct zc_watch *w)
+{
+    struct zc_waits *waits = zc_fetch_waits(w->d->fetch);
+    if (w->has_advised || !atomic_load(&waits->known_files.count))
+        return;
+    json_auto_t *status = json_pack("{s:o s:o}", "waits", zc_status_waits(waits), "at_limit",
+                                    zc_close_to_open_waits(waits));
+    double uptime_s = (double)(zc_now_ns() - w->d->started_ns) / 1e9;
+    json_object_set_new(status, "bottleneck", zc_status_bottleneck(status, uptime_s));
+    w->has_advised = zc_close_to_open_slows_job(status);
+    if (w->has_advised)
+        zc_warn("%s", ZC_CLOSE_TO_OPEN_ADVICE);
 }
 
 /* Returns true if a zcache mount exists at this mount point, or if the mount table cannot be
@@ -103,6 +122,7 @@ static void watch_run(struct zc_job *job, bool ending)
     zc_daemon_sources_probe(w->d);
     zc_keeper_hold(w->d);
     watch_place(w);
+    watch_advise(w);
     zc_worker_post(&w->worker, job, zc_now_ns() + ZC_NS_PER_S);
 }
 

@@ -155,7 +155,7 @@ static int attributes_persist(struct zc_daemon_source *s)
     const struct zc_attrs_persist_config cfg = {
         .table = s->attrs,
         .be = s->be,
-        .ttl_ns = zc_source_is_frozen(s) || o->version_at ? INT64_MAX : o->metadata_ttl,
+        .ttl_ns = zc_source_is_frozen(s) || o->version_at ? INT64_MAX : zc_mount_opts_ttl_ns(o),
         .writable = o->writable};
     return zc_attrs_persist_start(&cfg, &s->persist);
 }

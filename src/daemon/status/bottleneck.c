@@ -7,11 +7,13 @@
  * difference between two documents.
  */
 #include "daemon/status/status.h"
+#include "daemon/status/close_to_open_hint.h"
 #include "daemon/status/write_hints.h"
 
 #include "base/json.h"
 #include "base/text.h"
 #include "base/units.h"
+#include "config/options/opt.h"
 #include "data/cache/cache.h"
 
 #include <string.h>
@@ -151,11 +153,19 @@ static json_t *remedy_for_downloads(const json_t *v, double waited_s, bool peers
                              "'zcache warm', or read more files in parallel"));
 }
 
-static json_t *remedy_for_listings(const json_t *v)
+static bool is_close_to_open_writer(const json_t *source)
+{
+    return zc_json_flag(source, "options.writable") &&
+           zc_json_is(source, "consistency", ZC_TTL_CLOSE_TO_OPEN_NAME);
+}
+
+static json_t *remedy_for_listings(const json_t *v, double waited_s)
 {
     char size[32];
     size_t i;
     const json_t *s;
+    if (binds(v, "at_limit.close_to_open_s", waited_s))
+        return remedy("metadata-ttl", strdup(ZC_CLOSE_TO_OPEN_ADVICE));
     if (zc_json_count(v, "at_limit.dropped_directories"))
         return remedy("metadata-memory",
                       zc_text_format("directories did not fit in %s of memory, and are listed "
@@ -165,7 +175,7 @@ static json_t *remedy_for_listings(const json_t *v)
     json_array_foreach(json_object_get(v, "sources"), i, s)
     {
         if (json_is_number(zc_json_at(s, "options.metadata-ttl")) &&
-            !*zc_json_text(s, "options.snapshot"))
+            !*zc_json_text(s, "options.snapshot") && !is_close_to_open_writer(s))
             return remedy("metadata-ttl",
                           strdup("if the data seldom changes, raise --metadata-ttl; --snapshot "
                                  "avoids the first listing too"));
@@ -211,7 +221,7 @@ static json_t *remedy_for(const json_t *v, const char *cause, double waited_s)
     if (held)
         return held;
     if (strcmp(cause, "listings") == 0)
-        return remedy_for_listings(v);
+        return remedy_for_listings(v, waited_s);
     if (strcmp(cause, "uploads") == 0)
         return remedy_for_uploads(v, waited_s);
     return remedy_for_downloads(v, waited_s, false);

@@ -9,6 +9,7 @@
 #include "daemon/frontend.h"
 #include "daemon/view/kernel_view.h"
 #include "daemon/locks.h"
+#include "daemon/status/close_to_open_hint.h"
 #include "daemon/status/meter.h"
 #include "config/options/clusteropts.h"
 #include "config/options/limits.h"
@@ -136,7 +137,9 @@ static void status_add_waits(struct zc_daemon *d, json_t *to)
     struct zc_waits *waits = zc_fetch_waits(d->fetch);
     json_object_set_new(to, "waits", zc_status_waits(waits));
     json_object_set_new(to, "limits", status_limits(d));
-    json_object_set_new(to, "at_limit", status_at_limit(&d->cfg->plan->o, waits));
+    json_t *at_limit = status_at_limit(&d->cfg->plan->o, waits);
+    json_object_update_new(at_limit, zc_close_to_open_waits(waits));
+    json_object_set_new(to, "at_limit", at_limit);
     json_object_set_new(to, "bottleneck", zc_status_bottleneck(to, zc_json_real(to, "uptime_s")));
 }
 
@@ -205,6 +208,8 @@ static json_t *status_option(const struct zc_opt *t, const struct zc_mount_opts 
         return *(const uint64_t *)at || t->min == 0 ? json_integer(N(*(const uint64_t *)at)) : NULL;
     case ZC_OPT_DURATION:
     case ZC_OPT_TTL:
+        if (*(const int64_t *)at == ZC_TTL_CLOSE_TO_OPEN) /* the field is a number */
+            return json_real(0);
         return *(const int64_t *)at == ZC_TTL_INDEFINITE
                    ? json_string(text.p)
                    : json_real((double)*(const int64_t *)at / 1e9);
@@ -241,7 +246,7 @@ static uint64_t status_connections(const struct zc_plan *p)
     return zc_limits_connections(&p->o, scales);
 }
 
-static json_t *status_options(struct zc_daemon *d)
+static json_t *status_options(struct zc_daemon *d, const json_t *sources)
 {
     const struct zc_plan *p = d->cfg->plan;
     json_t *all = status_table(zc_mount_table, &p->o);
@@ -249,6 +254,9 @@ static json_t *status_options(struct zc_daemon *d)
         json_object_update_new(all, status_table(zc_source_table, &p->s[0]->o));
     else if (!p->o.max_connections)
         json_object_set_new(all, "max-connections", json_integer(N(status_connections(p))));
+    if (zc_plan_is_single(p) && json_array_size(sources))
+        json_object_set(all, "metadata-ttl",
+                        zc_json_at(json_array_get(sources, 0), "options.metadata-ttl"));
     if (!zc_cluster_wanted(&p->o))
         json_object_del(all, "replicate");
     json_object_set_new(all, "cache-dir", zc_json_string(d->cfg->cache_dir));
@@ -353,6 +361,17 @@ static json_t *status_writable_with(const struct zc_plan_source *s)
     return text.failed ? NULL : zc_json_string(text.p);
 }
 
+/* The options alone do not tell, because the default depends on the mount and its handovers. */
+static void status_add_consistency(const struct zc_daemon_source *s, json_t *to)
+{
+    const char *consistency = "ttl";
+    if (zc_vfs_source_is_close_to_open(s->vfs)) {
+        consistency = s->plan->o.metadata_ttl ? ZC_TTL_CLOSE_TO_OPEN_NAME : "minimal";
+        json_object_set_new(json_object_get(to, "options"), "metadata-ttl", json_real(0));
+    }
+    json_object_set_new(to, "consistency", json_string(consistency));
+}
+
 static json_t *status_source(const struct zc_daemon_source *s)
 {
     struct zc_vfs_source_stats v;
@@ -399,6 +418,7 @@ static json_t *status_source(const struct zc_daemon_source *s)
         zc_json_string(zc_identity_endpoint(s->identity, s->be->url, s->plan->o.cache_scope)));
     if (s->be->commit)
         json_object_set_new(out, "commit", zc_json_string(s->be->commit));
+    status_add_consistency(s, out);
     json_object_set_new(out, "writable_with", status_writable_with(s->plan));
     json_object_set_new(out, "renames", status_renames(s));
     json_object_set_new(out, "instance", status_instance(s->since_ns));
@@ -619,7 +639,7 @@ json_t *zc_daemon_status_json(struct zc_daemon *d)
         zc_status_add_stats(json_object(), &zc_fuse_stat_table, &s), "backend",
         status_backend(d->cfg->plan, sources), "cost",
         status_sum(json_object(), sources, "cost", &zc_cost_stat_table), "memory",
-        status_memory(&d->cfg->plan->o), "cpu", status_cpu(), "options", status_options(d),
+        status_memory(&d->cfg->plan->o), "cpu", status_cpu(), "options", status_options(d, sources),
         "sources", sources, "latency", latency, "cluster", zc_daemon_cluster_json(d), "stage",
         status_stage(d, s.hidden_closes), "gate", status_gate(d));
     json_object_set_new(out, "instance", status_instance(d->started_ns));

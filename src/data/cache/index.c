@@ -167,7 +167,6 @@ static int index_take_over(struct zc_index *x, const struct index_config *cfg,
         *found = same_boot ? INDEX_TRUSTED : INDEX_UNVERIFIED;
     } else if (r == 0) {
         *found = INDEX_UNVERIFIED;
-        x->salvaged = true;
         r = index_salvage(x->path, x->map_size);
         if (r == 0)
             r = 1;
@@ -215,8 +214,6 @@ int index_open(const struct index_config *cfg, struct zc_index **out, enum index
     int r = fits ? index_take_or_make(x, cfg, found) : -ENAMETOOLONG;
     if (r >= 0)
         r = index_writer_start(x);
-    if (r >= 0 && x->salvaged)
-        r = index_put_stamp(x, index_crash_key());
     if (r < 0) {
         zc_error_set(err, r, "cannot create the cache index %s: %s (see --cache-dir)", x->path,
                      strerror(-r));

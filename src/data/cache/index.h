@@ -113,7 +113,6 @@ int index_del_obj(struct zc_index *x, struct zc_objid id);
 int index_put_listing(struct zc_index *x, struct zc_digest dir, uint32_t page, const void *p,
                       size_t n);
 int index_del_listing(struct zc_index *x, struct zc_digest dir);
-int index_put_stamp(struct zc_index *x, struct zc_digest key); /* see stamps.h */
 /* Waits until all previously queued writes are committed. Returns -EIO if the index has failed. */
 int index_flush(struct zc_index *x);
 /* The same for one object or listing, which waits for at most a few transactions. */
@@ -129,9 +128,9 @@ struct zc_digest *index_get_sums(struct zc_index *x, struct zc_objid id, uint32_
                                  const uint64_t *bits);
 int index_get_listing(struct zc_index *x, struct zc_digest dir,
                       int (*fn)(void *user, uint32_t page, const void *p, size_t n), void *user);
-/* These implement zc_cache_get_stamp and zc_cache_crash_key. */
-int64_t index_get_stamp(struct zc_index *x, struct zc_digest key);
-struct zc_digest index_crash_key(void);
+/* Like index_get_listing, for the committed pages of all listings. */
+int index_each_listing(struct zc_index *x,
+                       int (*fn)(void *user, uint32_t page, const void *p, size_t n), void *user);
 
 /* Calls fn for each object record, or only for the object `only` if it is not NULL, inside a read
  * transaction. The record's strings are valid only during the callback. If fn returns non-zero, the

@@ -37,7 +37,6 @@ struct zc_index {
     bool started;
     pthread_t thread;
     int64_t sealed_ns, seal_as_of_ns; /* see index.h */
-    bool salvaged;                    /* the file had no seal */
 
     _Atomic bool lost;        /* the map is unreadable or gone, so LMDB must not be called */
     _Atomic(char *) map_at;   /* address of LMDB's map; NULL if unknown */

@@ -222,6 +222,12 @@ int index_get_listing(struct zc_index *x, struct zc_digest dir,
                       (struct reading){.fn = get_listing, .of = &dir, .on_page = fn, .user = user});
 }
 
+int index_each_listing(struct zc_index *x,
+                       int (*fn)(void *user, uint32_t page, const void *p, size_t n), void *user)
+{
+    return index_read(x, (struct reading){.fn = get_listing, .on_page = fn, .user = user});
+}
+
 static int get_object(void *arg, const MDB_val *k, const MDB_val *v)
 {
     struct reading *r = arg;

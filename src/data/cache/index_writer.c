@@ -53,8 +53,8 @@ static int writer_push(struct zc_index *x, const struct index_op *op, const void
     } else {
         r = -ENOMEM;
         /* Without the delete, the index would describe data that is gone. */
-        x->broken = op->kind == OP_DEL_OBJ || op->kind == OP_DEL_CHUNK ||
-                    op->kind == OP_DEL_LISTING || op->kind == OP_PUT_LISTING; /* or a stamp */
+        x->broken =
+            op->kind == OP_DEL_OBJ || op->kind == OP_DEL_CHUNK || op->kind == OP_DEL_LISTING;
     }
     pthread_mutex_unlock(&x->lock);
     return r;

@@ -385,7 +385,7 @@ void zc_staged_discard(struct zc_staged *f);
 bool zc_staged_invalidate(struct zc_staged *f);
 
 /* Returns true if the file was closed and uploaded before this zc_now_ns(), and stays staged only
- * for an unused descriptor, such as one that a child process has inherited. */
+ * until its promotion, or for an unused descriptor, such as one that a child process has inherited. */
 bool zc_staged_is_idle(struct zc_staged *f, int64_t before_ns);
 /* Compares an idle file with the store's version ("": none) from a request that started at
  * `asked_ns`. Returns true if they differ: the caller must remove the file's name, and further

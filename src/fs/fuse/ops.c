@@ -72,7 +72,8 @@ static void lookup_done(void *user, int err, const struct zc_node *node)
 
 static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    fuse_lookup_after_orphans(ops_self(req), parent, name, lookup_done, req);
+    fuse_lookup_after_orphans(ops_self(req), parent, name, fuse_req_ctx(req)->pid, lookup_done,
+                              req);
 }
 
 static void ops_forget(fuse_req_t req, fuse_ino_t ino, uint64_t n)

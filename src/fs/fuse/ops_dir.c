@@ -77,7 +77,7 @@ static void dir_open(void *user, int err, uint64_t dir)
     if (err < 0)
         ops_dir_opened(user, err, NULL);
     else
-        zc_vfs_opendir(ops_self(user)->vfs, dir, ops_dir_opened, user);
+        zc_vfs_opendir_current(ops_self(user)->vfs, dir, ops_dir_opened, user);
 }
 
 void ops_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -214,6 +214,7 @@ static void ops_list(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
     *c = (struct list_ctx){
         .req = req, .ino = ino, .size = size, .at = (uint64_t)off, .plus = plus, .h = h};
     atomic_fetch_add(&h->refs, 1);
+    zc_vfs_dirh_set_reader(h->dh, fuse_req_ctx(req)->pid);
     if (off == 0)
         fuse_list_after_orphans(ops_self(req), ino, list_start, c);
     else

@@ -84,11 +84,45 @@ static void open_answer(void *user, int err, const struct zc_opened *o)
         open_undo(f, handle);
 }
 
+struct open_call {
+    fuse_req_t req;
+    fuse_ino_t ino;
+    int flags;
+};
+
+static void open_start(struct open_call c)
+{
+    zc_file_open(ops_self(c.req)->files, c.ino, c.flags, fuse_req_ctx(c.req)->pid, open_answer,
+                 c.req);
+}
+
+static void open_revalidated(void *user, int err)
+{
+    zc_autofree struct open_call *c = user;
+    if (err < 0)
+        reply_err(c->req, ops_errno(err));
+    else
+        open_start(*c);
+}
+
 void ops_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
+    struct zc_vfs *v = ops_self(req)->vfs;
+    const struct open_call call = {req, ino, fi->flags};
     if ((fi->flags & O_ACCMODE) == O_RDONLY)
-        zc_vfs_views_note_caller(ops_self(req)->vfs, fuse_req_ctx(req)->pid);
-    zc_file_open(ops_self(req)->files, ino, fi->flags, fuse_req_ctx(req)->pid, open_answer, req);
+        zc_vfs_views_note_caller(v, fuse_req_ctx(req)->pid);
+    /* A truncating open reads nothing, and may need the kernel's only retry for its new inode. */
+    if (fi->flags & O_TRUNC || !zc_vfs_was_scanned(v, ino)) {
+        open_start(call);
+        return;
+    }
+    struct open_call *copy = malloc(sizeof(*copy));
+    if (!copy) {
+        reply_err(req, ENOMEM);
+        return;
+    }
+    *copy = call;
+    zc_vfs_revalidate_open(v, ino, open_revalidated, copy);
 }
 
 static void open_created(void *user, int err, const struct zc_node *node, const struct zc_opened *o)

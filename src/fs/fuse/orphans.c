@@ -33,6 +33,7 @@ struct fuse_change {
 struct parked_call {
     struct zc_list link;
     zc_vfs_lookup_fn *lookup;
+    pid_t thread; /* of a lookup */
     fuse_list_fn *list;
     void *user;
 };
@@ -110,7 +111,8 @@ void fuse_orphan_end(struct zc_fuse *f, struct fuse_change *c)
         fuse_expire_name(f, at->dir, at->name, false);
         zc_list_drain (struct parked_call, call, &at->calls, link) {
             if (call->lookup)
-                fuse_lookup_after_orphans(f, at->dir, at->name, call->lookup, call->user);
+                fuse_lookup_after_orphans(f, at->dir, at->name, call->thread, call->lookup,
+                                          call->user);
             else
                 fuse_list_after_orphans(f, at->dir, call->list, call->user);
             free(call);
@@ -156,14 +158,15 @@ static int orphans_park(struct zc_fuse *f, uint64_t dir, const char *name, struc
     return 0;
 }
 
-void fuse_lookup_after_orphans(struct zc_fuse *f, uint64_t dir, const char *name,
+void fuse_lookup_after_orphans(struct zc_fuse *f, uint64_t dir, const char *name, pid_t thread,
                                zc_vfs_lookup_fn *fn, void *user)
 {
-    int r = orphans_park(f, dir, name, (struct parked_call){.lookup = fn, .user = user});
+    int r = orphans_park(f, dir, name,
+                         (struct parked_call){.lookup = fn, .thread = thread, .user = user});
     if (r < 0)
         fn(user, r, NULL);
     else if (r == 0)
-        zc_vfs_lookup(f->vfs, dir, name, fn, user);
+        zc_vfs_lookup_current(f->vfs, dir, name, thread, fn, user);
 }
 
 void fuse_list_after_orphans(struct zc_fuse *f, uint64_t dir, fuse_list_fn *fn, void *user)

@@ -47,7 +47,7 @@ bool ops_entry(struct zc_fuse *f, const struct zc_node *n, struct fuse_entry_par
         .ino = fuse_node_id(f, n->id),
         .generation = n->generation % FUSE_GENERATIONS,
         .attr_timeout = n->mtime_unknown || n->mtime_watched ? 0 : ops_timeout(n->valid_ns),
-        .entry_timeout = ops_timeout(n->valid_ns),
+        .entry_timeout = n->uncached_name ? 0 : ops_timeout(n->valid_ns),
     };
     ops_stat(n, &e->attr);
     if (n->kind == ZC_KIND_DIR)

@@ -56,7 +56,7 @@ void fuse_orphan_end(struct zc_fuse *f, struct fuse_change *c);
 /* Returns true if an orphan changes this name, or with NULL any name, in the directory. */
 bool fuse_orphan_changes(struct zc_fuse *f, uint64_t dir, const char *name);
 /* Like zc_vfs_lookup, but first waits for the orphans that change the name. */
-void fuse_lookup_after_orphans(struct zc_fuse *f, uint64_t dir, const char *name,
+void fuse_lookup_after_orphans(struct zc_fuse *f, uint64_t dir, const char *name, pid_t thread,
                                zc_vfs_lookup_fn *fn, void *user);
 /* Calls fn once no orphan changes a name in the directory, or with -ENOMEM. */
 typedef void fuse_list_fn(void *user, int err, uint64_t dir);

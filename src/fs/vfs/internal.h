@@ -125,10 +125,14 @@ struct zc_vfs_source {
     _Atomic bool removed;             /* set under vfs->ops_lock */
     unsigned ops;                     /* operations in progress; under vfs->ops_lock */
     struct zc_vfs_source_stats stats; /* counters of this source */
-    /* While the store is unreachable: the vfs time until which all cached metadata counts as valid.
-     * 0: the last request reached the store. */
+    /* While the store is unreachable: the vfs time until which known directories count as valid, and
+     * with vfs_serves_expired all cached metadata. 0: the last request reached the store. */
     _Atomic uint32_t unreachable_until_s;
     _Atomic uint32_t unreachable_count; /* number of consecutive failures to reach the store */
+    /* Wall-clock time since which no writable source of this cache has shown any of its files;
+     * INT64_MAX: unknown. */
+    _Atomic int64_t unchanged_since_ns;
+    _Atomic int64_t round_trip_ns; /* see minimal_ttl.h; 0: unknown */
     /* State of recursive listings, which fill several directories with one request. */
     _Atomic uint32_t short_run; /* number of consecutive short listings */
     _Atomic uint32_t dir_names; /* moving average of the entries per directory */
@@ -201,18 +205,16 @@ struct vfs_dir {
     bool tried_index;        /* the cache index was already searched for a persisted listing */
     unsigned single_lookups; /* single-name lookups sent since the last listing */
     unsigned lookups;        /* all lookups since the last listing */
-    unsigned lookups_in_flight;  /* single-name lookups in flight */
+    struct zc_list queries;  /* struct vfs_query: single-name lookups in flight */
     struct vfs_changes *changes; /* names changed while requests were in flight, or NULL */
     uint32_t list_log_position;  /* vfs_changes_now() at the start of the current listing */
     struct zc_list waiters;      /* struct vfs_wait */
+    struct zc_list next_waiters; /* those for which the listing in progress began too early */
     struct vfs_group *groups;    /* prefetch state per group of entries; NULL before a cache miss */
     uint32_t groups_n, grouped;  /* number of groups; number of entries that they cover */
     uint32_t opened_files;       /* if it has a single group: one bit per entry that was opened */
     uint32_t example; /* 1 + the index of the subdirectory that prefetch imitates; 0: none */
     struct prefetch_feedback feedback;
-
-    /* `n` when the listing was last written to the cache index; 0: not since it was loaded. */
-    _Atomic uint32_t persisted_entries;
 
     struct vfs_bookmark *bookmark; /* where the last listing has stopped early, or NULL */
     bool only_continued;           /* VFS_LISTED rests on continued listings alone (bookmark.c) */
@@ -223,6 +225,18 @@ struct vfs_dir {
      * before this daemon started. */
     int64_t list_asked_ns, listed_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */
+
+    /* See scan.h. */
+    struct {
+        struct zc_list readers; /* struct vfs_scan */
+        uint8_t *marks;         /* one bit per entry: a scan may have answered its last lookup */
+        uint32_t marks_size;    /* in bytes */
+        uint32_t names, last;   /* names answered since the last listing; index of the last one */
+        int64_t answered_ns;    /* when a scan last answered a lookup */
+    } scan;
+    /* See minimal_ttl.h. */
+    _Atomic int64_t existed_ns; /* when the store last showed a key in or below the directory */
+    int64_t first_page_ns;      /* when the first page of the last listing arrived */
 
     /* Values of zc_vfs.contradictions. */
     struct {
@@ -313,6 +327,7 @@ struct zc_vfs {
     struct zc_change_times *change_times; /* for sources that are not given the cluster's */
     _Atomic uint64_t contradictions;      /* see contradiction.h */
     _Atomic bool open_retry_reserved;
+    _Atomic bool has_close_to_open; /* such a source has been added */
 
     pthread_mutex_t name_locks_mutex; /* a leaf lock */
     /* The granted and the waiting struct vfs_name_lock. */
@@ -394,6 +409,19 @@ void vfs_refresh_listed(struct zc_vfs *v, struct vfs_dir *d);
 int64_t vfs_negative_ttl_ns(struct zc_vfs *v, const struct vfs_dir *d, uint32_t said_s);
 /* Returns how long the attributes of a source's root stay valid. 0: getattr queries the store. */
 int64_t vfs_root_valid_ns(struct zc_vfs *v, struct zc_vfs_source *s);
+/* Returns true if the source uses expired names while its store is unreachable. */
+bool vfs_serves_expired(const struct zc_vfs_source *s);
+/* Returns true shortly after vfs_mark_unreachable. */
+bool vfs_is_unreachable(struct zc_vfs *v, const struct zc_vfs_source *s);
+static inline bool vfs_is_close_to_open(const struct vfs_dir *d)
+{
+    return d->src && d->src->cfg.close_to_open;
+}
+/* Returns true if waits in d count toward the advice to give up the default of writable sources. */
+static inline bool vfs_charges_close_to_open(const struct vfs_dir *d)
+{
+    return vfs_is_close_to_open(d) && d->src->cfg.close_to_open_is_default;
+}
 /* Records that the source's store is unreachable. Returns true if it was reachable before. */
 bool vfs_mark_unreachable(struct zc_vfs *v, struct zc_vfs_source *s);
 /* Returns the deadline for a request that revalidates cached metadata. */
@@ -560,6 +588,12 @@ struct vfs_dir *vfs_path_dir(struct zc_vfs *v, const struct zc_vfs_source *s, co
 void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, int64_t since_ns);
 /* Invalidates a directory or tree of a source without knowing of a change. Without locks. */
 void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, bool tree);
+/* Returns false if the kernel caches no such name of d. Its invalidation would then only wait for the
+ * directory's lock, and could hold up a handover. */
+static inline bool vfs_kernel_caches(const struct vfs_dir *d, bool is_dir)
+{
+    return is_dir || !vfs_is_close_to_open(d);
+}
 /* Invalidates the kernel's attributes of a directory. Locks may be held. */
 static inline void vfs_invalidate_dir_attrs(struct zc_vfs *v, uint64_t node)
 {

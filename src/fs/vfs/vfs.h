@@ -128,8 +128,13 @@ struct zc_vfs_source_config {
     struct zc_attrs *attrs; /* attribute records, or NULL; owned by the caller, like `be` */
     bool persists_attrs;    /* the store has those records */
     bool global_locks;      /* the store has the leases of lock files */
-    /* TTL of listings and attributes. ZC_TTL_INDEFINITE: they never expire. 0: every lookup and
-     * open queries the store. */
+    /* zc_vfs_lookup_current and zc_vfs_opendir_current query the store. The TTL then applies only to
+     * the other calls, and to the kernel's entries and attributes of directories. */
+    bool close_to_open;
+    bool
+        close_to_open_is_default; /* no option asks for it, so a handover keeps the previous mode */
+    /* TTL of listings and attributes. ZC_TTL_INDEFINITE: they never expire. 0 implies
+     * `close_to_open`. */
     int64_t ttl_ns;
     int64_t negative_ttl_ns; /* TTL of "no such file", at most ttl_ns; -1: same as ttl_ns */
     uint32_t uid, gid;       /* ZC_ID_UNSET: the owner in the store, or else the daemon's */
@@ -165,6 +170,9 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
 int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
                          struct zc_error *err);
 
+/* The result can differ from the source's configuration after a handover. */
+bool zc_vfs_source_is_close_to_open(const struct zc_vfs_source *s);
+
 #define ZC_VFS_SOURCE_STATS(S)                                                                     \
     S(listings, COUNTER, COUNT, "directories that were listed")                                    \
     S(refused_writes, COUNTER, COUNT, "changes that the daemon refused in a read-only source")
@@ -192,6 +200,7 @@ struct zc_node {
     uint32_t mode; /* permission bits */
     uint32_t uid, gid;
     int64_t valid_ns;   /* how long the kernel may cache these attributes */
+    bool uncached_name; /* the kernel must repeat the lookup at each use of the name */
     bool unlinked;      /* the file no longer has a name */
     bool mtime_unknown; /* the mtime is a placeholder until zc_vfs_getattr determines it */
     bool mtime_watched; /* zc_vfs_getattr may find that names have changed, and move the mtime */
@@ -208,6 +217,17 @@ void zc_vfs_lookup(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_l
  * frozen. */
 void zc_vfs_revalidate(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_lookup_fn *fn,
                        void *user);
+/* The lookup of an application's `thread`, which is 0 if it is unknown. In a close-to-open source it
+ * sees what the store had when the call began, except during that thread's scan of the directory. */
+void zc_vfs_lookup_current(struct zc_vfs *v, uint64_t parent, const char *name, pid_t thread,
+                           zc_vfs_lookup_fn *fn, void *user);
+/* Returns true if a scan may have answered the last lookup of a file, so that an open must first
+ * call zc_vfs_revalidate_open. */
+bool zc_vfs_was_scanned(struct zc_vfs *v, uint64_t node);
+/* Queries the store for a file that is being opened. err is -ESTALE if its name has another inode or
+ * none; the kernel then repeats the lookup. */
+typedef void zc_vfs_done_fn(void *user, int err);
+void zc_vfs_revalidate_open(struct zc_vfs *v, uint64_t node, zc_vfs_done_fn *fn, void *user);
 /* Creates a symbolic link. */
 void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const char *name,
                     zc_vfs_lookup_fn *fn, void *user);
@@ -236,6 +256,11 @@ struct zc_dirh;
 void zc_vfs_dirh_state(struct zc_vfs *v, struct zc_state *s, struct zc_dirh **of);
 typedef void zc_vfs_opendir_fn(void *user, int err, struct zc_dirh *dh);
 void zc_vfs_opendir(struct zc_vfs *v, uint64_t node, zc_vfs_opendir_fn *fn, void *user);
+/* The opendir of an application. In a close-to-open source it lists the directory, as does each
+ * rewind of the handle. */
+void zc_vfs_opendir_current(struct zc_vfs *v, uint64_t node, zc_vfs_opendir_fn *fn, void *user);
+/* Names the thread that reads the handle, as for zc_vfs_lookup_current. That begins its scan. */
+void zc_vfs_dirh_set_reader(struct zc_dirh *dh, pid_t thread);
 /* Restarts the handle with a current listing. The callback gets the same handle, or NULL after an
  * error, which leaves the handle unchanged. The handle may be closed before the callback runs. */
 void zc_vfs_rewinddir(struct zc_dirh *dh, zc_vfs_opendir_fn *fn, void *user);
@@ -427,7 +452,6 @@ void zc_vfs_mkdir(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t 
 /* Makes `uid` the owner of an inode that this user has just created, and updates *node, if the
  * source is group-writable and its store has no owners. Does not block. */
 void zc_vfs_set_creator(struct zc_vfs *v, struct zc_node *node, uint32_t uid);
-typedef void zc_vfs_done_fn(void *user, int err);
 /* Completes an open that has got `o`, an object that is not fully cached. Waits for any operation
  * of this mount that is deleting or replacing the file. err is -ESTALE if such an operation has
  * destroyed the version without caching it; the kernel then looks the name up again. */

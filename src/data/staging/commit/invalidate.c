@@ -47,8 +47,8 @@ bool zc_staged_invalidate(struct zc_staged *f)
 
 static bool file_is_idle(const struct zc_staged *f, int64_t before_ns)
 {
-    return f->state == STAGED_LIVE && f->writers && !file_is_unsent(f) && !f->commit.pause &&
-           !f->content.passthrough && f->remote.idle_ns &&
+    return (f->state == STAGED_LIVE || f->state == STAGED_CACHED) && !file_is_unsent(f) &&
+           !f->commit.pause && !(f->writers && f->content.passthrough) && f->remote.idle_ns &&
            ZC_MAX(f->remote.idle_ns, f->remote.committed_ns) < before_ns;
 }
 
@@ -67,7 +67,7 @@ bool zc_staged_expire(struct zc_staged *f, const char *version, int64_t asked_ns
     bool expires = idle && strcmp(version, f->remote.version) != 0;
     if (idle)
         f->remote.idle_ns = asked_ns;
-    if (expires) /* the periodic scan discards it, since it has nothing unsent */
+    if (expires && f->writers) /* the periodic scan discards it, since it has nothing unsent */
         file_quarantine(f);
     pthread_mutex_unlock(&f->lock);
     return expires;

@@ -291,8 +291,7 @@ static bool folder_look(struct zc_vfs *v, struct vfs_dir *parent, uint32_t index
                         zc_vfs_lookup_fn *fn, void *user)
 {
     struct zc_node node = {0};
-    if (!parent || !parent->src || !parent->src->keys_only ||
-        atomic_load(&parent->src->unreachable_until_s) > vfs_now_s(v) ||
+    if (!parent || !parent->src || !parent->src->keys_only || vfs_is_unreachable(v, parent->src) ||
         attr_now(v, parent, index, &node) < 0 || !node.mtime_unknown)
         return false;
     struct vfs_dir *d = folder_at(v, parent, index);

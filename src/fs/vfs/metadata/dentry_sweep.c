@@ -60,7 +60,7 @@ static bool sweep_entry(struct zc_vfs *v, struct vfs_dir *d, const struct vfs_en
                         struct zc_vfs_dentry *out)
 {
     if (!(e->flags & VFS_KERNEL_REF) || !e->name_len || vfs_entry_is_staged(e) ||
-        vfs_entry_is_unlinked(e))
+        vfs_entry_is_unlinked(e) || !vfs_kernel_caches(d, e->flags & VFS_DIR))
         return false;
     const char *name = vfs_entry_text(d, e);
     size_t len = e->name_len;

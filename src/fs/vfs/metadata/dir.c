@@ -31,6 +31,9 @@ struct vfs_dir *vfs_dir_new(struct zc_vfs *v, uint32_t id, char *path, struct zc
         d->state = VFS_LISTED; /* what is synthetic is all there is */
     pthread_mutex_init(&d->lock, NULL);
     zc_list_init(&d->waiters);
+    zc_list_init(&d->next_waiters);
+    zc_list_init(&d->queries);
+    zc_list_init(&d->scan.readers);
     zc_list_init(&d->renamed_out);
     v->dirs[id] = d;
     atomic_fetch_add(&v->dirs_live, 1);
@@ -52,6 +55,7 @@ static void dir_free(struct zc_vfs *v, struct vfs_dir *d)
     free(d->groups);
     free(d->feedback.order);
     free(d->sweep);
+    free(d->scan.marks);
     vfs_dir_forget_paths(d);
     free(d->old_paths);
     free(d->path);

@@ -11,6 +11,7 @@
 #include "fs/vfs/metadata/staged/staged_table.h"
 
 #include "base/text.h"
+#include "fs/vfs/metadata/current/minimal_ttl.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/change_log.h"
@@ -73,6 +74,7 @@ bool vfs_entry_is_retained(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 void vfs_dir_confirm_ancestors(struct zc_vfs *v, struct vfs_dir *d)
 {
     vfs_list_require_new(d); /* for a recursive listing that has not claimed the ancestors yet */
+    vfs_minimal_note_key(v, d);
     pthread_rwlock_rdlock(&v->lock);
     for (; vfs_dir_is_implicit(d); d = v->dirs[d->parent]) {
         struct vfs_dir *parent = v->dirs[d->parent];
@@ -81,7 +83,7 @@ void vfs_dir_confirm_ancestors(struct zc_vfs *v, struct vfs_dir *d)
         vfs_bookmark_drop(parent);
         if (parent->listing && !(e->flags & VFS_GONE))
             e->flags |= VFS_SEEN;
-        if (parent->lookups_in_flight && !(e->flags & VFS_GONE))
+        if (!zc_list_empty(&parent->queries) && !(e->flags & VFS_GONE))
             vfs_changed(parent, vfs_entry_text(parent, e));
         pthread_mutex_unlock(&parent->lock);
     }

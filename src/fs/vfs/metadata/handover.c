@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/digest.h"
+#include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/listings/contradiction.h"
@@ -84,6 +85,11 @@ static void source_values(struct zc_state *s, struct zc_vfs_source *src)
     ZC_STATE(s, "gid", src->root_attr.gid);
     ZC_STATE(s, "watch", src->root_watch);
     ZC_STATE(s, "unreachable_until_s", src->unreachable_until_s);
+    bool close_to_open = !s->loads && src->cfg.close_to_open;
+    ZC_STATE(s, "close_to_open", close_to_open);
+    /* A running job keeps its speed, and the kernel may still cache its names. */
+    if (s->loads && src->cfg.close_to_open_is_default)
+        src->cfg.close_to_open = close_to_open;
     if (s->loads) {
         src->root_attr.kind = ZC_KIND_DIR;
         src->root_attr.version = "";
@@ -245,6 +251,8 @@ static void dir_load(struct zc_vfs *v, struct zc_state *s, const struct all_sour
         return;
     }
     dir_values(v, s, d);
+    if (vfs_is_close_to_open(d) && vfs_scan_mark_all(d) < 0)
+        zc_state_fail(s, -ENOMEM);
     d->disordered = true;
     atomic_fetch_add(&v->entries, d->n);
 }

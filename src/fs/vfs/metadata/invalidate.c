@@ -40,8 +40,10 @@ static void remote_change_note(struct zc_vfs *v, const char *path)
 /* Invalidates the kernel's entry. For a symbolic link this includes the name without the suffix, by
  * which the kernel knows it. */
 static void invalidate_dentry(struct zc_vfs *v, const struct vfs_dir *d, const char *name,
-                              bool dir_there)
+                              bool was_dir, bool dir_there)
 {
+    if (!vfs_kernel_caches(d, was_dir))
+        return;
     char shown[ZC_NAME_BYTES];
     size_t n;
     if (vfs_link_is(name, strlen(name), &n)) {
@@ -81,7 +83,7 @@ void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index
         atomic_load(remote_change_time(v, NULL)) < since_ns)
         return;
     if (invalidate_entry(v, d, index))
-        invalidate_dentry(v, d, name, e->flags & VFS_DIR);
+        invalidate_dentry(v, d, name, e->flags & VFS_DIR, e->flags & VFS_DIR);
     invalidate_listing(d);
 }
 
@@ -90,8 +92,9 @@ static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *nam
 {
     pthread_mutex_lock(&d->lock);
     uint32_t i = vfs_dir_find(d, name);
+    bool is_dir = i != UINT32_MAX && d->entries[i].flags & VFS_DIR;
     if (i == UINT32_MAX || invalidate_entry(v, d, i))
-        invalidate_dentry(v, d, name, i != UINT32_MAX && d->entries[i].flags & VFS_DIR);
+        invalidate_dentry(v, d, name, is_dir, is_dir);
     invalidate_listing(d);
     vfs_changed_remotely(d, name);
     pthread_mutex_unlock(&d->lock);
@@ -112,7 +115,7 @@ static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refre
             continue;
         if (!(e->flags & VFS_GONE) && invalidate_entry(v, d, i) && e->flags & VFS_KERNEL_REF &&
             (!swept || vfs_entry_is_staged(e)))
-            invalidate_dentry(v, d, vfs_entry_text(d, e), e->flags & VFS_DIR);
+            invalidate_dentry(v, d, vfs_entry_text(d, e), e->flags & VFS_DIR, e->flags & VFS_DIR);
     }
     invalidate_listing(d);
     vfs_changed_remotely(d, NULL);
@@ -350,7 +353,7 @@ void vfs_invalidate_gone(struct zc_vfs *v, struct vfs_dir *d)
             continue;
         const char *name = vfs_entry_text(d, e);
         uint32_t now = vfs_dir_find(d, name);
-        invalidate_dentry(v, d, name,
+        invalidate_dentry(v, d, name, e->flags & VFS_DIR,
                           now != UINT32_MAX && d->entries[now].flags & e->flags & VFS_DIR);
     }
     pthread_mutex_unlock(&d->lock);

@@ -34,7 +34,7 @@ static void check_listing(struct zc_vfs *v, const struct vfs_dir *d)
     zc_invariant(d->listing || (!d->partial_order && !d->list_age_ns && !d->list_oldest_ns),
                  "a listing leaves no partial order or age behind");
     zc_invariant(!d->listing || !d->bookmark, "a listing in progress has no bookmark");
-    zc_invariant(!d->changes || d->listing || d->lookups_in_flight,
+    zc_invariant(!d->changes || d->listing || !zc_list_empty(&d->queries),
                  "the change log exists only while a request is in flight");
     zc_invariant(d->contradiction.before_listed <= d->contradiction.before_listing &&
                      d->contradiction.before_listing <= atomic_load(&v->contradictions),

@@ -7,12 +7,14 @@
  * have closed the directory, ends there; what it brought is believed as names are that were asked
  * for alone. It leaves a bookmark, at which later lookups continue it (bookmark.c).
  *
- * When the store cannot be reached, a listing that is too old is better than none: its files are
- * pinned to versions, so what is read of them is right or ESTALE. All that is known of the source
- * then counts as fresh for some seconds, so that not each directory waits for the store by itself.
+ * When the store of a read-only source cannot be reached, a listing that is too old is better than
+ * none: its files are pinned to versions, so what is read of them is right or ESTALE. All that is
+ * known of the source then counts as fresh for some seconds, so that not each directory waits for
+ * the store by itself.
  */
 #include "backend/paging.h"
 #include "base/log.h"
+#include "fs/vfs/metadata/current/minimal_ttl.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/listings/change_log.h"
@@ -22,6 +24,7 @@
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
 
 #include <errno.h>
 #include <string.h>
@@ -52,6 +55,16 @@ void vfs_list_wake(struct zc_list *ready, int err)
 {
     zc_list_drain (struct vfs_wait, w, ready, link)
         w->done(w, err);
+}
+
+void vfs_list_next(struct zc_vfs *v, struct vfs_dir *d)
+{
+    struct zc_list next = ZC_LIST_INIT(next);
+    pthread_mutex_lock(&d->lock);
+    zc_list_splice(&next, &d->next_waiters);
+    pthread_mutex_unlock(&d->lock);
+    zc_list_drain (struct vfs_wait, w, &next, link)
+        w->relist(v, d, w);
 }
 
 static void listing_free(struct listing *l)
@@ -85,20 +98,22 @@ void vfs_list_finish(struct vfs_dir *d)
 {
     d->listing = false;
     d->list_age_ns = d->list_oldest_ns = 0;
-    d->lookups = d->single_lookups = 0;
+    d->lookups = d->single_lookups = d->scan.names = 0;
     if (d->torn) /* what went by may lack names, and what was there before does */
         d->state = VFS_UNLISTED;
     vfs_changes_release(d);
 }
 
-/* Does it go no further? So it is when the directory is big, and nobody waits or wants all of it.
+/* Does it go no further? So it is when the directory is big or a new listing is needed, and nobody
+ * waits or wants all of it.
  * last: the greatest name of the page. */
 static bool listing_leave(struct listing *l, const char *last)
 {
     struct vfs_dir *d = l->d;
     pthread_mutex_lock(&d->lock);
     bool read = d->partial_order && d->partial_order->refs > 1;
-    bool leave = l->come > l->most && !d->wanted && !read && zc_list_empty(&d->waiters);
+    bool leave = (l->come > l->most || !zc_list_empty(&d->next_waiters)) && !d->wanted && !read &&
+                 zc_list_empty(&d->waiters);
     if (leave) {
         struct vfs_list_position at = {l->token, l->come, l->began_ns};
         listing_expire_doubtful(d, last);
@@ -109,8 +124,10 @@ static bool listing_leave(struct listing *l, const char *last)
         vfs_dir_clear_seen(d);
     }
     pthread_mutex_unlock(&d->lock);
-    if (leave)
+    if (leave) {
+        vfs_list_next(l->v, d);
         listing_free(l);
+    }
     return leave;
 }
 
@@ -141,6 +158,7 @@ static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *w
     bool renewed = err == 0 || err == -ENOENT || err == -ENOTDIR;
     if (renewed) {
         /* An error: the directory is gone, and all its names with it. */
+        vfs_staged_listed(v, d);
         whole = vfs_dir_sweep(v, d);
         vfs_dir_shrink(d);
         d->only_continued = continued && !vfs_dir_is_complete(d);
@@ -155,9 +173,9 @@ static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *w
     } else {
         vfs_dir_clear_seen(d);
     }
-    if (err < 0 && err != -EACCES && err != -ESHUTDOWN && err != -ECANCELED &&
-        !d->src->cfg.global_locks &&
-        (vfs_dir_is_complete(d) || (vfs_keeps_listing(v, d) && vfs_restore(v, d, true)))) {
+    bool unreachable = err < 0 && err != -EACCES && err != -ESHUTDOWN && err != -ECANCELED;
+    if (unreachable && vfs_serves_expired(d->src) &&
+        (vfs_dir_is_complete(d) || (vfs_keeps_listing(d) && vfs_restore(v, d, true)))) {
         if (vfs_mark_unreachable(v, d->src))
             zc_warn("%s/%s: the listing could not be renewed (%s); serving expired metadata",
                     d->src->cfg.be->url, d->path, why[0] ? why : strerror(-err));
@@ -177,6 +195,7 @@ static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *w
         vfs_watch_note(v, d, VFS_NAMES_LISTED);
         vfs_persist(v, d);
     }
+    vfs_list_next(v, d);
     vfs_list_wake(&readers, 0);
     zc_list_drain (struct vfs_wait, w, &ready, link) {
         if (continued && (err < 0 || !wait_is_prefetch(w)))
@@ -261,7 +280,7 @@ static void listing_waiters(struct listing *l, const char *last, struct zc_list 
                             : w->first && d->partial_order;
         if (came && w->name && !d->src->cfg.be->traits.directories)
             came = !vfs_order_may_hide(d, index, last);
-        if (came || (w->name && l->come > VFS_BIG_DIR)) {
+        if (came || (w->name && l->come > (w->brief ? VFS_LOOKUP_LISTS_DIR : VFS_BIG_DIR))) {
             zc_list_del(&w->link);
             zc_list_push_back(came ? ready : alone, &w->link);
         }
@@ -349,8 +368,11 @@ static void listing_page(struct zc_req *req, int err)
     }
     zc_stat_count(&v->stats.hidden, req->result.skipped);
     pthread_mutex_lock(&d->lock);
-    if (!l->token)
+    if (!l->token) {
         d->marker_ns = req->result.attr.mtime_ns;
+        d->first_page_ns = zc_now_ns();
+        vfs_minimal_note_response(d->src, d->list_asked_ns);
+    }
     vfs_list_note_page(d, req->result.listed_ns);
     if (req->result.listed_ns)
         l->began_ns = ZC_MIN(l->began_ns, req->result.listed_ns - v->start_ns);
@@ -362,6 +384,8 @@ static void listing_page(struct zc_req *req, int err)
         listing_waiters(l, last, &ready, &alone);
     bool in_order = d->partial_order && d->partial_order->sorted;
     pthread_mutex_unlock(&d->lock);
+    if (req->result.n || req->result.attr.mtime_ns)
+        vfs_minimal_note_key(v, d);
     vfs_list_wake(&ready, 0);
     vfs_list_wake(&alone, VFS_QUERY_SINGLE);
     if (err == 0 && next_token)
@@ -380,6 +404,7 @@ static void listing_page(struct zc_req *req, int err)
     free(l->token);
     l->token = token;
     l->req.token = token;
+    l->req.max = 0;
     if (listing_leave(l, last))
         return;
     if (l->again) /* there may be hundreds of pages */
@@ -418,6 +443,8 @@ void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
     if (!l->continued && atomic_load(&d->src->in_order) && (d->partial_order = vfs_order_new()))
         d->partial_order->growing = true;
     pthread_mutex_unlock(&d->lock);
+    if (most < VFS_BIG_DIR) /* one more name shows that it is larger; a marker takes a place too */
+        l->req.max = most + 2;
     l->req.max_age_ns = vfs_list_max_age_ns(d->src);
     l->req.deadline_ns = l->again ? vfs_revalidate_deadline(d->src) : 0;
     zc_stat_count(&v->stats.listings, 1);

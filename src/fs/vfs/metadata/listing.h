@@ -12,6 +12,9 @@
 #define VFS_BIG_DIR 4000u
 /* A listing with at most this many names is short: several of them fit into one page. */
 #define VFS_SHORT_DIR 250u
+/* In a close-to-open source, a directory of up to this size is listed in place of the two round
+ * trips and four requests that prove a name and its symbolic link missing. */
+#define VFS_LOOKUP_LISTS_DIR 256u
 /* A directory is listed again after one single-name lookup per this many entries. */
 #define VFS_ENTRIES_PER_SINGLE_LOOKUP 500u
 
@@ -25,10 +28,15 @@ struct vfs_wait {
     bool first;       /* wait only for the first page; d->partial_order then receives the rest */
     bool tree;        /* wait only for one page of a recursive listing */
     bool background;  /* the waiter is warming or prefetch, and not an application */
+    bool brief;       /* query the name alone if the directory exceeds VFS_LOOKUP_LISTS_DIR */
+    int64_t since_ns; /* only a listing that was requested after this time serves; 0: any does */
     /* A cached listing must have begun after this contradiction (contradiction.h). One that is in
      * progress may be older, so the waiter checks that afterwards. */
     uint64_t contradiction;
     void (*done)(struct vfs_wait *w, int err);
+    /* Set while the waiter is in d->next_waiters. It is vfs_list, which listing.c cannot call without
+     * a dependency cycle. */
+    void (*relist)(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w);
 };
 
 /* listing_start.c */
@@ -51,6 +59,8 @@ void vfs_list_continue(struct zc_vfs *v, struct vfs_dir *d, uint32_t most,
 void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why);
 /* common end of complete and abandoned listings; under d->lock */
 void vfs_list_finish(struct vfs_dir *d);
+/* Starts the listing for d->next_waiters. Call it after vfs_list_finish, without locks. */
+void vfs_list_next(struct zc_vfs *v, struct vfs_dir *d);
 void vfs_list_wake(struct zc_list *ready, int err); /* calls `done` of each struct vfs_wait */
 /* Records the size of a listed directory, which decides when recursive listings pay off. */
 void vfs_list_record_size(struct zc_vfs_source *s, uint32_t names);

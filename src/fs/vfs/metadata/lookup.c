@@ -8,7 +8,14 @@
  * has expired. In a directory that is known to be large, or that turns out to be large during its
  * listing, lookups always query single names. Once those have cost about as much as a listing, a
  * background listing is started or continued for later lookups.
+ *
+ * In a close-to-open source, an application's lookup needs a request that is sent after its call
+ * began. A known file is queried alone, and any other name is sought in a listing if the directory is
+ * small. Only files that this mount is writing, scans (scan.h) and the directories of minimal_ttl.h
+ * are answered from the table.
  */
+#include "fs/vfs/metadata/current/minimal_ttl.h"
+#include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
@@ -27,6 +34,15 @@
 
 #define LOOKUP_MAX_QUERIES 3 /* maximum queries of a name that other nodes keep changing */
 
+/* How long the kernel keeps a directory whose query has failed. */
+#define LOOKUP_UNCONFIRMED_NS ZC_NS_PER_S
+
+enum lookup_mode {
+    LOOKUP_CACHED,    /* the table answers within the TTL */
+    LOOKUP_CURRENT,   /* only a request that is sent after the call answers */
+    LOOKUP_REVALIDATE /* likewise, and that request is a query of the name alone */
+};
+
 /* The directory's cached listing at the start of a lookup. */
 struct lookup_baseline {
     bool listed; /* see vfs_listing_can_be_contradicted */
@@ -43,12 +59,14 @@ struct lookup {
     struct vfs_dir *d;    /* pinned */
     const char *dir_path; /* the value of d->path from which `path` was built */
     char *path;
-    uint32_t asked; /* vfs_changes_now() when the request was sent */
-    int64_t asked_ns;
+    struct vfs_query query;
     struct lookup_baseline baseline;
     unsigned times;
-    bool revalidate; /* query the store even if the table could answer */
-    bool link;       /* the plain name is missing; now querying the name with the link suffix */
+    enum lookup_mode mode;
+    pid_t thread; /* see zc_vfs_lookup_current */
+    int64_t began_ns;
+    struct zc_timed_wait any_name, known_file; /* see zc_waits.close_to_open */
+    bool link; /* the plain name is missing; now querying the name with the link suffix */
     zc_vfs_lookup_fn *fn;
     void *user;
     char version[ZC_VERSION_MAX + 1];
@@ -71,7 +89,7 @@ static enum lookup_strategy lookup_strategy(struct zc_vfs *v, struct vfs_dir *d)
     bool big = d->live > VFS_BIG_DIR;
     if (d->listing)
         return big || d->torn ? LOOKUP_SINGLE : LOOKUP_LIST;
-    if (d->state == VFS_UNLISTED && vfs_keeps_listing(v, d) && !d->tried_index)
+    if (d->state == VFS_UNLISTED && vfs_keeps_listing(d) && !d->tried_index)
         return LOOKUP_LIST; /* the cache index may have a persisted listing */
     if (!big && (d->state == VFS_LISTED ? !vfs_dir_fresh(v, d) : d->src->pages_cheap))
         return LOOKUP_LIST;
@@ -89,7 +107,7 @@ static int64_t lookup_missing_ns(struct zc_vfs *v, const struct vfs_dir *d, uint
 {
     /* Nor in a writable source: a mkdir that loses against another machine must be able to stat the
        directory at once, and older kernels keep their negative entry after EEXIST. */
-    if (v->cfg.part.mine || (d->src && d->src->cfg.writable))
+    if (v->cfg.part.mine || (d->src && d->src->cfg.writable) || vfs_is_close_to_open(d))
         return 0;
     return vfs_negative_ttl_ns(v, d, said_s);
 }
@@ -108,8 +126,40 @@ static int lookup_answer(struct zc_vfs *v, struct vfs_dir *d, const char *name,
     return 0;
 }
 
-static void lookup_reply(struct lookup *l, int err, const struct zc_node *node)
+/* Answers with a known directory although the store is unreachable, and returns true. After an error
+ * the kernel would drop its entry, so that getcwd fails there and mounts on it are detached. A job
+ * learns nothing from it, because the names inside need the store. */
+static bool lookup_keeps_directory(struct zc_vfs *v, struct vfs_dir *d, const char *name,
+                                   struct zc_node *node)
 {
+    zc_assert_locked(&d->lock);
+    uint32_t i = vfs_dir_find(d, name);
+    if (i == UINT32_MAX || !(d->entries[i].flags & VFS_DIR) || vfs_serves_expired(d->src))
+        return false;
+    vfs_entry_ref_node(v, d, i, node);
+    node->valid_ns = ZC_MIN(LOOKUP_UNCONFIRMED_NS, d->src->cfg.ttl_ns);
+    return true;
+}
+
+/* Returns false for a success, a refusal, and the errors that end a request on this node. */
+static bool lookup_is_outage(int err)
+{
+    return err < 0 && err != -ENOENT && err != -ENOTDIR && err != -EACCES && err != -ESHUTDOWN &&
+           err != -ECANCELED;
+}
+
+static void lookup_reply(struct lookup *l, int err, struct zc_node *node)
+{
+    pthread_mutex_lock(&l->d->lock);
+    if (lookup_is_outage(err) && lookup_keeps_directory(l->v, l->d, l->name, node)) {
+        vfs_mark_unreachable(l->v, l->d->src);
+        err = 0;
+    } else if (err == 0 && l->mode != LOOKUP_CACHED) {
+        vfs_scan_unmark(l->d, vfs_dir_find(l->d, l->name), l->began_ns);
+    }
+    pthread_mutex_unlock(&l->d->lock);
+    zc_wait_charge(&l->any_name, NULL);
+    zc_wait_charge(&l->known_file, NULL);
     l->fn(l->user, vfs_dir_error(l->d, err), node);
     vfs_dir_unpin(l->v, l->d);
     vfs_op_end(l->v, &l->op);
@@ -124,7 +174,7 @@ static void lookup_single(struct lookup *l);
 static int lookup_failed(struct lookup *l, int err, uint32_t known, struct zc_node *node)
 {
     zc_assert_locked(&l->d->lock);
-    if (err == -EACCES || err == -ESHUTDOWN || err == -ECANCELED || l->d->src->cfg.global_locks ||
+    if (!lookup_is_outage(err) || !vfs_serves_expired(l->d->src) ||
         (known == UINT32_MAX && !vfs_dir_fresh(l->v, l->d)))
         return err;
     if (known != UINT32_MAX) {
@@ -133,6 +183,13 @@ static int lookup_failed(struct lookup *l, int err, uint32_t known, struct zc_no
     }
     node->valid_ns = ZC_NS_PER_S;
     return known == UINT32_MAX ? -ENOENT : 0;
+}
+
+/* Returns the result for a name that is missing under its current spelling. */
+static int lookup_missing(const struct lookup *l)
+{
+    bool may_be_link = !l->link && strlen(l->name) + strlen(VFS_LINK_SUFFIX) < ZC_NAME_BYTES;
+    return may_be_link ? LOOKUP_LINK : -ENOENT;
 }
 
 /* Merges the store's response into the table and fills *node. `old`: another node has changed the
@@ -144,32 +201,36 @@ static int lookup_merge(struct lookup *l, int err, bool old, struct zc_node *nod
     struct zc_vfs *v = l->v;
     struct vfs_dir *d = l->d;
     if (err == 0 || err == -ENOENT)
-        vfs_staged_revalidated(v, d, l->name, err ? "" : l->stat.result.attr.version, l->asked_ns);
+        vfs_staged_revalidated(v, d, l->name, err ? "" : l->stat.result.attr.version,
+                               l->query.asked_ns);
     uint32_t i = vfs_dir_find(d, l->name);
     bool retained = err == -ENOENT && i != UINT32_MAX && vfs_entry_is_retained(v, d, i);
-    if (retained || vfs_changed_since(d, l->name, l->asked) ||
+    if (retained || vfs_changed_since(d, l->name, l->query.position) ||
         (i != UINT32_MAX && vfs_entry_is_staged(&d->entries[i]))) {
         err = lookup_answer(v, d, l->name, node);
         node->valid_ns = 0;
         return err;
     }
-    if (err == -ENOENT || err == -ENOTDIR) {
+    if (err < 0 && err != -ENOENT && err != -ENOTDIR)
+        return lookup_failed(l, err, i, node);
+    if (vfs_query_is_overtaken(d, &l->query, i != UINT32_MAX && d->entries[i].flags & VFS_SEEN))
+        return i == UINT32_MAX ? lookup_missing(l) : lookup_answer(v, d, l->name, node);
+    if (err < 0) {
         node->valid_ns = old ? 0 : lookup_missing_ns(v, d, vfs_now_s(v));
         if (i != UINT32_MAX) {
             vfs_dir_mark_gone(v, d, i);
             vfs_list_require_new(d);
-        } else if (!l->link && strlen(l->name) + strlen(VFS_LINK_SUFFIX) < ZC_NAME_BYTES) {
-            return LOOKUP_LINK;
         }
-        return -ENOENT;
+        vfs_query_merged(d, &l->query, i != UINT32_MAX);
+        return i == UINT32_MAX || l->mode == LOOKUP_CURRENT ? lookup_missing(l) : -ENOENT;
     }
-    if (err < 0)
-        return lookup_failed(l, err, i, node);
+    uint32_t entries = d->n;
     if ((err = vfs_dir_merge(v, d, l->name, &l->stat.result.attr, &i)) < 0)
         return err;
+    vfs_query_merged(d, &l->query, d->n != entries);
     d->looked_up_ns = zc_now_ns();
     vfs_bookmark_confirm(d, i);
-    if (!d->listing)
+    if (!d->listing || vfs_query_precedes_listing(d, &l->query))
         d->entries[i].flags &= (uint8_t)~VFS_SEEN;
     if (old)
         d->entries[i].checked_s = 0;
@@ -177,14 +238,25 @@ static int lookup_merge(struct lookup *l, int err, bool old, struct zc_node *nod
     return 0;
 }
 
+/* Notes what a successful query proves about the directories on its path. */
+static void lookup_note_key(struct lookup *l, const struct zc_node *node)
+{
+    struct vfs_dir *found = node->kind == ZC_KIND_DIR ? vfs_dir_of_node(l->v, node->id) : NULL;
+    vfs_minimal_note_response(l->d->src, l->query.asked_ns);
+    vfs_minimal_note_key(l->v, found ? found : l->d);
+    if (found)
+        vfs_dir_unpin(l->v, found);
+}
+
 static void lookup_stat_done(struct zc_req *req, int err)
 {
     struct lookup *l = zc_container_of(req, struct lookup, stat);
     struct vfs_dir *d = l->d;
     struct zc_node node = {0};
+    bool exists = err == 0;
     bool again = err != -ECANCELED && vfs_response_is_obsolete(l->v, d, l->dir_path);
     pthread_mutex_lock(&d->lock);
-    bool old = vfs_changed_remotely_since(d, l->name, l->asked);
+    bool old = vfs_changed_remotely_since(d, l->name, l->query.position);
     /* Query again after a remote change: an application that already knows of it may be waiting for
      * this lookup. */
     again = again || (old && ++l->times < LOOKUP_MAX_QUERIES);
@@ -194,14 +266,16 @@ static void lookup_stat_done(struct zc_req *req, int err)
     bool added = d->n != entries; /* a new name or a new version */
     if ((differs || added) && vfs_listing_can_be_contradicted(d))
         vfs_contradiction_note(l->v, d);
-    d->lookups_in_flight--;
-    vfs_changes_release(d);
+    vfs_query_end(d, &l->query);
     vfs_dir_check_invariants(l->v, d);
     pthread_mutex_unlock(&d->lock);
     if (differs)
         vfs_watch_note(l->v, d, VFS_NAMES_LISTED);
+    if (exists && !again && err == 0 && vfs_is_minimal(d))
+        lookup_note_key(l, &node);
     if (err == LOOKUP_LINK) {
         l->link = true;
+        l->stat.version = NULL;
         strcat(l->name, VFS_LINK_SUFFIX);
     }
     if (again || err == LOOKUP_LINK)
@@ -225,14 +299,12 @@ static void lookup_single(struct lookup *l)
     free(l->path);
     l->path = vfs_entry_path(l->d, l->name);
     if (!l->path) {
-        lookup_reply(l, -ENOMEM, NULL);
+        lookup_reply(l, -ENOMEM, &(struct zc_node){0});
         return;
     }
     l->stat.path = l->path;
     pthread_mutex_lock(&l->d->lock);
-    l->d->lookups_in_flight++;
-    l->asked = vfs_changes_now(l->d);
-    l->asked_ns = zc_now_ns();
+    vfs_query_begin(l->d, &l->query, l->name);
     pthread_mutex_unlock(&l->d->lock);
     zc_backend_submit(l->d->src->cfg.be, &l->stat);
 }
@@ -279,10 +351,33 @@ static void lookup_expect(struct lookup *l)
     zc_assert_locked(&l->d->lock);
     uint32_t i = vfs_dir_find(l->d, l->name);
     const struct vfs_entry *e = i < l->d->n ? &l->d->entries[i] : NULL;
-    if (e && !(e->flags & VFS_DIR) && !vfs_entry_is_staged(e)) {
+    if (!e || e->flags & VFS_DIR)
+        return;
+    if (!vfs_entry_is_staged(e))
         vfs_entry_version(l->d, e, l->version);
-        l->stat.version = l->version;
+    else if (!zc_staged_stored_version(vfs_staged_at(l->v, l->d, i), l->version))
+        return;
+    l->stat.version = l->version;
+}
+
+/* Chooses the cheapest request for LOOKUP_CURRENT. `shown` is the name's entry, or UINT32_MAX. */
+static enum lookup_strategy lookup_strategy_current(struct lookup *l, uint32_t shown)
+{
+    struct vfs_dir *d = l->d;
+    zc_assert_locked(&d->lock);
+    lookup_expect(l);
+    if (vfs_charges_close_to_open(d)) {
+        struct zc_waits *waits = zc_fetch_waits(l->v->fetch);
+        zc_wait_charge(&l->any_name, &waits->close_to_open);
+        if (shown != UINT32_MAX && !(d->entries[shown].flags & VFS_DIR))
+            zc_wait_charge(&l->known_file, &waits->known_files);
     }
+    l->wait.since_ns = l->began_ns;
+    if (vfs_scan_needs_listing(d, shown, l->thread))
+        return d->live > VFS_BIG_DIR ? LOOKUP_BOTH : LOOKUP_LIST;
+    l->wait.brief = true;
+    bool lists = !l->stat.version && d->src->pages_cheap && d->live <= VFS_LOOKUP_LISTS_DIR;
+    return lists ? LOOKUP_LIST : LOOKUP_SINGLE;
 }
 
 /* Chooses the lookup's strategy and sends its request. */
@@ -299,14 +394,17 @@ static void lookup_start(void *user)
                                            .names_sum = d->names_sum,
                                            .edits = d->edits};
     l->stat.deadline_ns = l->baseline.fresh ? vfs_revalidate_deadline(d->src) : 0;
-    bool staged = !l->revalidate && i != UINT32_MAX && vfs_entry_is_staged(&d->entries[i]);
+    bool staged = l->mode != LOOKUP_REVALIDATE && i != UINT32_MAX &&
+                  vfs_entry_is_staged(&d->entries[i]) && !vfs_staged_is_expired(v, d, l->name);
     /* A listing may have completed since the table was checked; vfs_list then answers at once. */
     enum lookup_strategy way = LOOKUP_SINGLE;
     struct zc_node node = {0};
     if (staged)
         vfs_entry_ref_node(v, d, i, &node);
-    else if (l->revalidate)
+    else if (l->mode == LOOKUP_REVALIDATE)
         lookup_expect(l);
+    else if (l->mode == LOOKUP_CURRENT)
+        way = lookup_strategy_current(l, i);
     else if (!d->listing && vfs_dir_can_answer(v, d, l->name))
         way = LOOKUP_LIST;
     else
@@ -324,8 +422,8 @@ static void lookup_start(void *user)
 
 /* Starts a lookup that the table cannot answer. Returns 0 if fn will be called; the lookup then
  * owns the pin of d. */
-static int lookup_query(struct zc_vfs *v, struct vfs_dir *d, const char *name, bool revalidate,
-                        zc_vfs_lookup_fn *fn, void *user)
+static int lookup_query(struct zc_vfs *v, struct vfs_dir *d, const char *name,
+                        enum lookup_mode mode, pid_t thread, zc_vfs_lookup_fn *fn, void *user)
 {
     struct lookup *l = malloc(sizeof(*l) + strlen(name) + sizeof(VFS_LINK_SUFFIX));
     if (!l)
@@ -335,7 +433,9 @@ static int lookup_query(struct zc_vfs *v, struct vfs_dir *d, const char *name, b
         .stat = {.op = ZC_OP_STAT, .prio = ZC_PRIO_DEMAND, .done = lookup_stat_done},
         .v = v,
         .d = d,
-        .revalidate = revalidate,
+        .mode = mode,
+        .thread = thread,
+        .began_ns = zc_now_ns(),
         .fn = fn,
         .user = user};
     strcpy(l->name, name);
@@ -370,8 +470,49 @@ static bool lookup_is_cached(struct zc_vfs *v, struct vfs_dir *d, const char *na
     return vfs_dir_can_answer(v, d, name) && !lookup_may_be_hidden(d, name);
 }
 
-static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, bool revalidate,
-                         zc_vfs_lookup_fn *fn, void *user)
+/* Returns true if the table may answer a LOOKUP_CURRENT. A scan skips symbolic links, because an open
+ * does not confirm those on its way. */
+static bool lookup_is_current(struct zc_vfs *v, struct vfs_dir *d, const char *name, pid_t thread)
+{
+    zc_assert_locked(&d->lock);
+    uint32_t i = vfs_dir_find(d, name);
+    if (i == UINT32_MAX)
+        return false;
+    if (vfs_entry_is_staged(&d->entries[i]))
+        return lookup_is_cached(v, d, name) && !vfs_staged_is_expired(v, d, name);
+    if (vfs_entry_is_retained(v, d, i)) /* no response would remove it */
+        return true;
+    return !lookup_may_be_hidden(d, name) && vfs_scan_answers(v, d, i, thread);
+}
+
+/* Returns the mode in which a lookup in d runs. */
+static enum lookup_mode lookup_mode_in(struct zc_vfs *v, struct vfs_dir *d, const char *name,
+                                       enum lookup_mode mode)
+{
+    zc_assert_locked(&d->lock);
+    if (!d->src || d->src->cfg.frozen)
+        return LOOKUP_CACHED;
+    if (mode == LOOKUP_REVALIDATE || (mode == LOOKUP_CURRENT && vfs_is_close_to_open(d)))
+        return mode;
+    return vfs_staged_is_expired(v, d, name) ? LOOKUP_REVALIDATE : LOOKUP_CACHED;
+}
+
+static bool lookup_needs_store(struct zc_vfs *v, struct vfs_dir *d, const char *name,
+                               enum lookup_mode mode, pid_t thread)
+{
+    switch (mode) {
+    case LOOKUP_CACHED:
+        return !lookup_is_cached(v, d, name);
+    case LOOKUP_CURRENT:
+        return !lookup_is_current(v, d, name, thread);
+    case LOOKUP_REVALIDATE:
+        break;
+    }
+    return true;
+}
+
+static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, enum lookup_mode mode,
+                         pid_t thread, zc_vfs_lookup_fn *fn, void *user)
 {
     struct zc_node node = {0};
     bool fits = strlen(name) < ZC_NAME_BYTES;
@@ -382,15 +523,19 @@ static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, bo
         return;
     }
     vfs_dir_use(v, d);
+    bool known = mode == LOOKUP_CURRENT && vfs_minimal_knows_directory(v, d, name);
     pthread_mutex_lock(&d->lock);
     d->lookups++;
-    revalidate = d->src && !d->src->cfg.frozen && (revalidate || vfs_staged_is_expired(v, d, name));
+    mode = lookup_mode_in(v, d, name, mode);
     int err = vfs_attrs_reserve(d->src, d->path, name) ? -ENOENT : vfs_dir_dead(d);
-    bool asks = err == 0 && (revalidate || !lookup_is_cached(v, d, name));
+    bool asks = err == 0 && !known && lookup_needs_store(v, d, name, mode, thread);
     if (err == 0 && !asks)
         err = lookup_answer(v, d, name, &node);
+    /* One directory of a path has waited for the store, and the others need not. */
+    if (asks && mode != LOOKUP_REVALIDATE && vfs_is_unreachable(v, d->src))
+        asks = !lookup_keeps_directory(v, d, name, &node);
     pthread_mutex_unlock(&d->lock);
-    if (asks && (err = lookup_query(v, d, name, revalidate, fn, user)) == 0)
+    if (asks && (err = lookup_query(v, d, name, mode, thread, fn, user)) == 0)
         return;
     if (err == 0)
         vfs_root_limit(v, d, &node);
@@ -401,13 +546,19 @@ static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, bo
 void zc_vfs_lookup(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_lookup_fn *fn,
                    void *user)
 {
-    lookup_begin(v, parent, name, false, fn, user);
+    lookup_begin(v, parent, name, LOOKUP_CACHED, VFS_NO_THREAD, fn, user);
 }
 
 void zc_vfs_revalidate(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_lookup_fn *fn,
                        void *user)
 {
-    lookup_begin(v, parent, name, true, fn, user);
+    lookup_begin(v, parent, name, LOOKUP_REVALIDATE, VFS_NO_THREAD, fn, user);
+}
+
+void zc_vfs_lookup_current(struct zc_vfs *v, uint64_t parent, const char *name, pid_t thread,
+                           zc_vfs_lookup_fn *fn, void *user)
+{
+    lookup_begin(v, parent, name, LOOKUP_CURRENT, thread, fn, user);
 }
 
 void zc_vfs_forget_all(struct zc_vfs *v, uint64_t node, uint64_t n)

@@ -2,12 +2,13 @@
 /*
  * Listings in the index. Nobody keeps them up to date. So they serve where nothing changes, which is in a
  * frozen source, whose names must stay as this mount has seen them; and with --keep-cache while the store does
- * not answer.
+ * not answer, unless a writable source of this cache has shown the same files since (data/cache/listed_sources.h).
  *
  * A source that was given a snapshot has its names from that file, and its store is asked for none.
  */
+#include "base/at.h"
 #include "base/log.h"
-#include "fs/vfs/metadata/listings/change_stamps.h"
+#include "data/cache/listed_sources.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 
 #include <errno.h>
@@ -28,9 +29,37 @@ struct zc_digest vfs_listing_key(const struct vfs_dir *d)
 }
 
 /* Those of a frozen source also for this mount alone, which may have to give them back. */
-bool vfs_keeps_listing(const struct zc_vfs *v, const struct vfs_dir *d)
+static bool source_keeps_listings(const struct zc_vfs_source *s)
 {
-    return d->src && d->src->cfg.ttl_ns != 0 && (v->cfg.keep_listings || d->src->cfg.frozen);
+    return !s->cfg.writable && !s->cfg.close_to_open && (s->v->cfg.keep_listings || s->cfg.frozen);
+}
+
+bool vfs_keeps_listing(const struct vfs_dir *d)
+{
+    return d->src && source_keeps_listings(d->src);
+}
+
+static const char *source_location(const struct zc_vfs_source *s)
+{
+    return s->location ? s->location : s->identity;
+}
+
+void vfs_persist_add_source(struct zc_vfs_source *s)
+{
+    bool has_writer = false;
+    zc_list_each (struct zc_vfs_source, other, &s->v->sources, link) {
+        if (!zc_at_overlap(source_location(s), source_location(other)))
+            continue;
+        has_writer = has_writer || other->cfg.writable;
+        if (s->cfg.writable)
+            atomic_store(&other->unchanged_since_ns, INT64_MAX);
+    }
+    atomic_store(&s->unchanged_since_ns, INT64_MAX);
+    if (s->cfg.writable)
+        zc_cache_remove_listed_sources(s->v->cache, source_location(s));
+    else if (!has_writer && !s->cfg.snapshot && source_keeps_listings(s))
+        atomic_store(&s->unchanged_since_ns,
+                     zc_cache_add_listed_source(s->v->cache, source_location(s)));
 }
 
 struct persist {
@@ -46,13 +75,10 @@ static int persist_page(void *user, uint32_t page, const void *p, size_t n)
 
 void vfs_persist(struct zc_vfs *v, struct vfs_dir *d)
 {
-    if (!vfs_keeps_listing(v, d))
+    if (!vfs_keeps_listing(d))
         return;
     struct persist t = {v->cache, vfs_listing_key(d)};
     zc_cache_drop_listing(v->cache, t.key);
-    pthread_mutex_lock(&d->lock);
-    atomic_store(&d->persisted_entries, d->n);
-    pthread_mutex_unlock(&d->lock);
     vfs_pages_make(v, d, persist_page, &t);
 }
 
@@ -65,8 +91,8 @@ static bool persist_is_usable(const struct vfs_dir *d, int64_t wall_ns, bool in_
     if (d->src->cfg.frozen && wall_ns >= d->src->since_ns)
         return true;
     /* A source that a new daemon has restored after a crash is the same mount. */
-    bool inherits = vfs_inherits_listings(d->src->v) || d->src->cfg.recovers_in_background;
-    return in_outage && inherits && wall_ns > vfs_last_stamp_ns(d);
+    bool inherits = zc_cache_is_kept(d->src->v->cache) || d->src->cfg.recovers_in_background;
+    return in_outage && inherits && wall_ns >= atomic_load(&d->src->unchanged_since_ns);
 }
 
 /* Reads only the time, because loading an unusable listing would replace newer entries. */

@@ -12,7 +12,7 @@
  * struct stays: such a directory may refer to it.
  */
 #include "base/at.h"
-#include "fs/vfs/metadata/listings/change_stamps.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 
@@ -136,6 +136,7 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
             s->cfg.ttl_ns = ZC_TTL_INDEFINITE;
             s->cfg.negative_ttl_ns = -1;
         }
+        s->cfg.close_to_open = !s->cfg.frozen && (cfg->close_to_open || cfg->ttl_ns == 0);
         s->root_attr = (struct zc_attr){.kind = ZC_KIND_DIR,
                                         .mode = ZC_ID_UNSET,
                                         .uid = ZC_ID_UNSET,
@@ -184,7 +185,9 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
         v->root->state = VFS_UNLISTED;
     }
     if (r == 0) {
-        vfs_stamp_source(s);
+        vfs_persist_add_source(s);
+        if (s->cfg.close_to_open)
+            atomic_store(&v->has_close_to_open, true);
         zc_fetch_src_set_credentials(s->fetch, s->cfg.credentials);
         *out = s; /* the backend's layers need it for the uploads of vfs_recover */
         pthread_mutex_lock(&v->ops_lock);

@@ -288,6 +288,8 @@ static bool tree_leave(struct vfs_dir *d, int err)
     if (!asked)
         vfs_list_finish(d);
     pthread_mutex_unlock(&d->lock);
+    if (!asked)
+        vfs_list_next(d->src->v, d);
     vfs_list_wake(&ready, 0);
     return asked;
 }

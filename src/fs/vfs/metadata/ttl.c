@@ -24,7 +24,7 @@ int64_t vfs_valid_ns(struct zc_vfs *v, const struct vfs_dir *d, uint32_t checked
         return ZC_TTL_INDEFINITE;
     uint32_t now = vfs_now_s(v), away = atomic_load(&d->src->unreachable_until_s);
     int64_t left = checked_s ? d->src->cfg.ttl_ns - (int64_t)(now - checked_s) * ZC_NS_PER_S : 0;
-    if (away > now)
+    if (away > now && vfs_serves_expired(d->src))
         left = ZC_MAX(left, ZC_MIN((int64_t)(away - now) * ZC_NS_PER_S, d->src->cfg.ttl_ns));
     return ZC_MAX(left, (int64_t)0);
 }
@@ -32,6 +32,11 @@ int64_t vfs_valid_ns(struct zc_vfs *v, const struct vfs_dir *d, uint32_t checked
 bool vfs_fresh(struct zc_vfs *v, const struct vfs_dir *d, uint32_t checked_s)
 {
     return vfs_valid_ns(v, d, checked_s) > 0;
+}
+
+bool zc_vfs_source_is_close_to_open(const struct zc_vfs_source *s)
+{
+    return s->cfg.close_to_open;
 }
 
 bool vfs_dir_is_complete(const struct vfs_dir *d)
@@ -80,17 +85,27 @@ int64_t vfs_root_valid_ns(struct zc_vfs *v, struct zc_vfs_source *s)
     return ZC_MAX(valid, (int64_t)0);
 }
 
+/* A job would overwrite the files that expired names hide from it. A read-only source with a TTL of 0
+ * is close-to-open only while the store answers. */
+bool vfs_serves_expired(const struct zc_vfs_source *s)
+{
+    return !s->cfg.writable && (!s->cfg.close_to_open || s->cfg.ttl_ns == 0);
+}
+
+bool vfs_is_unreachable(struct zc_vfs *v, const struct zc_vfs_source *s)
+{
+    return atomic_load(&s->unreachable_until_s) > vfs_now_s(v);
+}
+
 bool vfs_mark_unreachable(struct zc_vfs *v, struct zc_vfs_source *s)
 {
-    if (s->cfg.global_locks) /* expired names would hide the previous holder's changes */
-        return false;
     atomic_fetch_add(&s->unreachable_count, 1);
     return atomic_exchange(&s->unreachable_until_s, vfs_now_s(v) + UNREACHABLE_GRACE_S) == 0;
 }
 
 int64_t vfs_revalidate_deadline(struct zc_vfs_source *s)
 {
-    if (s->cfg.global_locks) /* there is no cached answer to fall back on */
+    if (!vfs_serves_expired(s)) /* there is no cached answer to fall back on */
         return 0;
     bool brief = atomic_load(&s->unreachable_until_s) &&
                  atomic_load(&s->unreachable_count) % UNREACHABLE_FULL_RETRY_EVERY != 0;

@@ -9,7 +9,6 @@
  */
 #include "base/log.h"
 #include "fs/vfs/metadata/listings/change_log.h"
-#include "fs/vfs/metadata/listings/change_stamps.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
@@ -177,7 +176,6 @@ static void early_answer(struct edit *e)
     edit_remove_entry(e, &e->file, e->d, e->name);
     e->req.named_ns = zc_wall_ns();
     vfs_names_changed(e->v, e->d);
-    vfs_stamp_dir(e->d);
     e->answer(e, 0);
     e->answer = early_end;
     e->begin = early_remove;

@@ -9,7 +9,6 @@
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/listings/change_log.h"
-#include "fs/vfs/metadata/listings/change_stamps.h"
 
 #include <errno.h>
 #include <string.h>
@@ -508,27 +507,8 @@ static void edit_record_old_names(struct edit *e)
     }
 }
 
-/* A request that has failed counts too, because the store may have executed it. */
-static void edit_stamp(struct edit *e, int err)
-{
-    bool changes = e->hold.path && (err == 0 || e->req.done);
-    if (!changes)
-        return;
-    if (e->d)
-        vfs_stamp_dir(e->d);
-    else
-        vfs_stamp_parents(e->src, e->hold.path);
-    if (e->to && e->to != e->d)
-        vfs_stamp_dir(e->to);
-    if (atomic_load(&e->moves_tree)) {
-        vfs_stamp_tree(e->src, e->path);
-        vfs_stamp_tree(e->src, e->to_path);
-    }
-}
-
 void edit_end(struct edit *e, int err)
 {
-    edit_stamp(e, err);
     file_leave(&e->file);
     file_leave(&e->over);
     if (err == 0 && e->req.done)

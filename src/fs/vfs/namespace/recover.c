@@ -10,7 +10,6 @@
 #include "base/log.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
-#include "fs/vfs/metadata/listings/change_stamps.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
@@ -56,9 +55,7 @@ static int recover_move(void *user, const char *from, const char *to, const char
     snprintf(r->req.mark, sizeof(r->req.mark), "%s", mark);
     zc_backend_submit(r->s->cfg.be, &r->req);
     while (sem_wait(&r->renamed) < 0)
-        continue; /* interrupted by a signal */
-    /* A resumed rename is so rare that the source's other listings need not be spared. */
-    vfs_stamp_tree(r->s, "");
+        continue;          /* interrupted by a signal */
     if (r->err == -ENOENT) /* nothing is left under the old name, so the rename is complete */
         r->err = 0;
     if (r->err == -EEXIST) {

@@ -3,7 +3,6 @@
  * promoted to the cache, quarantined or discarded. */
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listings/change_log.h"
-#include "fs/vfs/metadata/listings/change_stamps.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 
@@ -95,7 +94,6 @@ bool vfs_staged_promoted(struct zc_stage_source *src, struct zc_staged *f,
     char record[ZC_ATTRS_TEXT];
     zc_autofree char *path = entry_amend_record(v, d, n->index, attr->version, record);
     pthread_mutex_unlock(&d->lock);
-    vfs_stamp_dir(d);
     if (path)
         zc_attrs_announce(d->src->cfg.attrs,
                           (struct zc_attrs_notice){.record = record, .path = path});
@@ -116,11 +114,10 @@ void vfs_staged_unnamed(struct zc_stage_source *src, struct zc_staged *f, struct
         vfs_entry_replace_inode(v, d, n->index);
     else if (named)
         entry_unstage(v, d, n, NULL);
-    if (named)
+    if (named && vfs_kernel_caches(d, false))
         zc_vfs_invalidate_dentry(v, vfs_dir_node(v, d), vfs_entry_text(d, &d->entries[n->index]),
                                  false);
     pthread_mutex_unlock(&d->lock);
-    vfs_stamp_dir(d);
     vfs_dir_unpin(v, d);
     if (back)
         zc_staged_close(former);

@@ -206,7 +206,7 @@ static void expansion_list(void *user, int err, const struct zc_node *node)
     pthread_mutex_lock(&x->d->lock);
     bool known = x->d->state == VFS_LISTED || x->d->n > SKELETON_SIBLINGS;
     pthread_mutex_unlock(&x->d->lock);
-    if (known || !x->d->src || x->d->src->unreachable_until_s > vfs_now_s(v))
+    if (known || !x->d->src || vfs_is_unreachable(v, x->d->src))
         expansion_listed(&x->wait, 0);
     else
         vfs_list(v, x->d, &x->wait);

@@ -200,6 +200,7 @@ void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
         .kind = is_dir ? ZC_KIND_DIR : ZC_KIND_FILE,
         .size = is_dir ? 0 : e->size,
         .mtime_ns = vfs_entry_mtime(d, e),
+        .uncached_name = !is_dir && vfs_is_close_to_open(d),
         .unlinked = vfs_entry_is_unlinked(e),
         .link = vfs_entry_is_link(d, e),
         .mode = shown.mode,

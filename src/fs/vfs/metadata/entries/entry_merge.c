@@ -97,7 +97,7 @@ int vfs_dir_merge_response(struct zc_vfs *v, struct vfs_dir *d, uint32_t asked, 
     /* A directory hides a file of the same name, however recent the file is. */
     bool newer = i != UINT32_MAX && entry_outranks_listing(v, d, &d->entries[i]) &&
                  (a->kind == ZC_KIND_FILE || d->entries[i].flags & VFS_DIR);
-    if (!newer && !vfs_changed_since(d, name, asked) &&
+    if (!newer && !vfs_changed_since(d, name, asked) && !vfs_queried_since(d, name, asked) &&
         (i == UINT32_MAX || !vfs_entry_is_staged(&d->entries[i]))) {
         int r = vfs_dir_merge(v, d, name, a, index);
         if (r == 0 && vfs_changed_remotely_since(d, name, asked))

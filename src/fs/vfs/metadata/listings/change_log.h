@@ -24,7 +24,29 @@ struct vfs_hidden_name {
  * names. */
 void vfs_changed_remotely(struct vfs_dir *d, const char *name);
 bool vfs_changed_remotely_since(const struct vfs_dir *d, const char *name, uint32_t asked);
-/* Call this when a lookup or listing ends. Frees the log if no other request is in flight. */
+
+/* The request of a single-name lookup. */
+struct vfs_query {
+    struct zc_list link; /* in d->queries, in the order of sending */
+    const char *name;
+    uint32_t position; /* vfs_changes_now() when the request was sent */
+    int64_t asked_ns;
+    bool overtaken; /* a later query of the name has been merged */
+};
+/* Call these before the request is sent, and after its response is handled. */
+void vfs_query_begin(struct vfs_dir *d, struct vfs_query *q, const char *name);
+void vfs_query_end(struct vfs_dir *d, struct vfs_query *q);
+/* Returns true if the table has the name from a later request, so that the query's response must be
+ * ignored. `seen`: the name has an entry with VFS_SEEN. */
+bool vfs_query_is_overtaken(const struct vfs_dir *d, const struct vfs_query *q, bool seen);
+/* Returns true if the listing in progress will overrule the query's response. */
+bool vfs_query_precedes_listing(const struct vfs_dir *d, const struct vfs_query *q);
+/* Keeps earlier requests from undoing the query's response. `changed`: it differed from the table. */
+void vfs_query_merged(struct vfs_dir *d, const struct vfs_query *q, bool changed);
+/* Returns true if a query has changed the name's entry, and the listing in progress must leave it. */
+bool vfs_queried_since(const struct vfs_dir *d, const char *name, uint32_t asked);
+
+/* Call this when a listing ends. Frees the log if no other request is in flight. */
 void vfs_changes_release(struct vfs_dir *d);
 
 #endif

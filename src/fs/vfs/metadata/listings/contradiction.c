@@ -39,5 +39,5 @@ bool vfs_listing_is_outdated(struct zc_vfs *v, const struct vfs_dir *d, uint64_t
 {
     zc_assert_locked(&d->lock);
     return d->contradiction.before_listed < contradiction &&
-           atomic_load(&d->src->unreachable_until_s) <= vfs_now_s(v);
+           !(vfs_serves_expired(d->src) && vfs_is_unreachable(v, d->src));
 }

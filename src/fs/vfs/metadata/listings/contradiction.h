@@ -24,7 +24,7 @@ uint64_t vfs_contradiction_last(struct zc_vfs *v, const struct vfs_dir *d);
 /* The same under v->lock. */
 uint64_t vfs_contradiction_last_locked(struct zc_vfs *v, const struct vfs_dir *d);
 /* Returns true if d must be listed again because of this contradiction. Like an expired listing, an
- * outdated one stays in use while the store is unreachable. Under d->lock. */
+ * outdated one may stay in use while the store is unreachable. Under d->lock. */
 bool vfs_listing_is_outdated(struct zc_vfs *v, const struct vfs_dir *d, uint64_t contradiction);
 
 #endif

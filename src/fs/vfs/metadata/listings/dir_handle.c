@@ -7,6 +7,7 @@
  * successor is returned at the old entry's offset, so that each name appears once. If no successor
  * is known yet, the old entry is returned.
  */
+#include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 #include "fs/vfs/metadata/times/dir_mtime.h"
@@ -23,6 +24,9 @@ struct zc_dirh {
     struct vfs_order *order; /* a reference; under d->lock */
     uint32_t edits;          /* d->edits when that order was taken */
     uint64_t contradiction;  /* the last one before its opendir or rewinddir; under d->lock */
+    bool current;            /* see zc_vfs_opendir_current */
+    int64_t since_ns;        /* vfs_wait.since_ns of its opendir or rewinddir; under d->lock */
+    struct vfs_scan scan;    /* under d->lock */
     _Atomic unsigned refs;
 };
 
@@ -31,6 +35,7 @@ struct dirh_request {
     struct vfs_op op;
     struct vfs_wait wait;
     struct zc_dirh *dh; /* a reference */
+    struct zc_timed_wait timed;
     bool opening, again;
     zc_vfs_opendir_fn *fn;
     void *user;
@@ -43,12 +48,23 @@ struct dirh_more {
     void *user;
 };
 
+static struct zc_dirh *dirh_new(struct zc_vfs *v, struct vfs_dir *d, bool current)
+{
+    struct zc_dirh *dh = malloc(sizeof(*dh));
+    if (!dh)
+        return NULL;
+    *dh = (struct zc_dirh){.v = v, .d = d, .current = current, .refs = 1};
+    zc_list_init(&dh->scan.link);
+    return dh;
+}
+
 void zc_vfs_closedir(struct zc_dirh *dh)
 {
     if (atomic_fetch_sub(&dh->refs, 1) != 1)
         return;
     pthread_mutex_lock(&dh->d->lock);
     vfs_order_unref(dh->order);
+    zc_list_del(&dh->scan.link);
     pthread_mutex_unlock(&dh->d->lock);
     if (!dh->v->ending)
         vfs_watch_note(dh->v, dh->d, VFS_NAMES_CLOSED);
@@ -84,14 +100,11 @@ static void dirh_order(struct zc_dirh *dh, struct zc_state *s)
 
 void zc_vfs_dirh_state(struct zc_vfs *v, struct zc_state *s, struct zc_dirh **of)
 {
-    struct zc_dirh *dh = s->loads ? calloc(1, sizeof(*dh)) : *of;
+    struct zc_dirh *dh = s->loads ? dirh_new(v, NULL, true) : *of;
     uint32_t id = s->loads || !dh ? 0 : dh->d->id;
     ZC_STATE(s, "directory", id);
-    if (s->loads && dh) {
-        dh->v = v;
+    if (s->loads && dh)
         dh->d = vfs_dir_by_id(v, id);
-        atomic_init(&dh->refs, 1);
-    }
     if (!dh || !dh->d) {
         zc_state_fail(s, dh ? -EBADMSG : -ENOMEM);
         free(s->loads ? dh : NULL);
@@ -109,6 +122,8 @@ void zc_vfs_dirh_state(struct zc_vfs *v, struct zc_state *s, struct zc_dirh **of
 static bool dirh_is_cached(const struct zc_dirh *dh)
 {
     zc_assert_locked(&dh->d->lock);
+    if (dh->since_ns)
+        return vfs_dir_is_complete(dh->d) && dh->d->listed_ns >= dh->since_ns;
     return vfs_dir_fresh(dh->v, dh->d) && !dh->d->torn &&
            !vfs_listing_is_outdated(dh->v, dh->d, dh->contradiction);
 }
@@ -150,6 +165,7 @@ static void dirh_listed(struct vfs_wait *w, int err)
     }
     if (err == 0)
         vfs_watch_note(v, dh->d, VFS_NAMES_READ);
+    zc_wait_charge(&a->timed, NULL);
     err = vfs_dir_error(dh->d, err);
     if (a->opening)
         vfs_op_end(v, &a->op); /* before the callback, which may close the handle at once */
@@ -165,10 +181,20 @@ static void dirh_list(void *user)
 {
     struct dirh_request *a = user;
     struct zc_dirh *dh = a->dh;
-    a->wait.contradiction = vfs_contradiction_last(dh->v, dh->d);
-    vfs_refresh_listed(dh->v, dh->d);
+    if (dh->current && vfs_is_close_to_open(dh->d)) {
+        a->wait.since_ns = zc_now_ns();
+        if (vfs_charges_close_to_open(dh->d))
+            zc_wait_charge(&a->timed, &zc_fetch_waits(dh->v->fetch)->close_to_open);
+    } else {
+        a->wait.contradiction = vfs_contradiction_last(dh->v, dh->d);
+        vfs_refresh_listed(dh->v, dh->d);
+    }
+    /* The store's pages lack the names of this mount's unfinished work. */
+    if (dh->d->src && dh->d->src->cfg.writable)
+        a->wait.first = !vfs_has_pending_work(dh->v, dh->d->src, dh->d->path);
     pthread_mutex_lock(&dh->d->lock);
     dh->contradiction = a->wait.contradiction;
+    dh->since_ns = a->wait.since_ns;
     bool refreshing = dh->d->listing && dirh_is_cached(dh);
     pthread_mutex_unlock(&dh->d->lock);
     if (refreshing)
@@ -197,11 +223,12 @@ static void dirh_request(struct zc_dirh *dh, bool opening, zc_vfs_opendir_fn *fn
     vfs_await_promotion(dh->v, dh->d, NULL, dirh_list, a);
 }
 
-void zc_vfs_opendir(struct zc_vfs *v, uint64_t node, zc_vfs_opendir_fn *fn, void *user)
+static void dirh_open(struct zc_vfs *v, uint64_t node, bool current, zc_vfs_opendir_fn *fn,
+                      void *user)
 {
     struct vfs_dir *d = vfs_dir_of_node(v, node);
     int dead = d ? vfs_dir_dead(d) : 0;
-    struct zc_dirh *dh = d && !dead ? calloc(1, sizeof(*dh)) : NULL;
+    struct zc_dirh *dh = d && !dead ? dirh_new(v, d, current) : NULL;
     if (!dh) {
         if (d)
             vfs_dir_unpin(v, d);
@@ -210,10 +237,28 @@ void zc_vfs_opendir(struct zc_vfs *v, uint64_t node, zc_vfs_opendir_fn *fn, void
         return;
     }
     vfs_dir_use(v, d);
-    dh->v = v;
-    dh->d = d;
-    atomic_init(&dh->refs, 1);
     dirh_request(dh, true, fn, user);
+}
+
+void zc_vfs_opendir(struct zc_vfs *v, uint64_t node, zc_vfs_opendir_fn *fn, void *user)
+{
+    dirh_open(v, node, false, fn, user);
+}
+
+void zc_vfs_opendir_current(struct zc_vfs *v, uint64_t node, zc_vfs_opendir_fn *fn, void *user)
+{
+    dirh_open(v, node, true, fn, user);
+}
+
+void zc_vfs_dirh_set_reader(struct zc_dirh *dh, pid_t thread)
+{
+    if (!vfs_is_close_to_open(dh->d))
+        return;
+    pthread_mutex_lock(&dh->d->lock);
+    dh->scan.thread = thread;
+    if (zc_list_empty(&dh->scan.link))
+        zc_list_push_back(&dh->d->scan.readers, &dh->scan.link);
+    pthread_mutex_unlock(&dh->d->lock);
 }
 
 void zc_vfs_rewinddir(struct zc_dirh *dh, zc_vfs_opendir_fn *fn, void *user)
@@ -254,6 +299,7 @@ int zc_vfs_readdir(struct zc_dirh *dh, uint64_t at, bool ref, char name[ZC_NAME_
     pthread_mutex_lock(&d->lock);
     if (at == 0)
         dirh_begin(dh);
+    dh->scan.end = d->n;
     const struct vfs_order *o = dh->order;
     int r = -EAGAIN;
     if (vfs_order_is_ready(d, o, at))

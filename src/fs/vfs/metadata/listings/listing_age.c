@@ -6,7 +6,7 @@
 
 int64_t vfs_list_max_age_ns(const struct zc_vfs_source *s)
 {
-    int64_t ttl_ns = s->cfg.ttl_ns;
+    int64_t ttl_ns = s->cfg.close_to_open && s->cfg.clustered ? 0 : s->cfg.ttl_ns;
     if (s->cfg.negative_ttl_ns >= 0)
         ttl_ns = ZC_MIN(ttl_ns, s->cfg.negative_ttl_ns);
     /* A refresh starts after three quarters of the TTL, in whole seconds, and must not get the

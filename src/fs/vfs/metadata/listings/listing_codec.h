@@ -32,10 +32,13 @@ int vfs_page_decode(const uint8_t *p, size_t n, int64_t *wall_ns,
 
 /* persist.c: listings in the cache index and in snapshots. */
 struct zc_digest vfs_listing_key(const struct vfs_dir *d); /* the key of d's persisted listing */
-bool vfs_keeps_listing(const struct zc_vfs *v, const struct vfs_dir *d);
+bool vfs_keeps_listing(const struct vfs_dir *d);
+/* Decides which persisted listings a new source may use in an outage, and outdates those that it may
+ * change. Blocks on the cache disk. Under v->sources_lock, before the source is in the list. */
+void vfs_persist_add_source(struct zc_vfs_source *s);
 void vfs_persist(struct zc_vfs *v, struct vfs_dir *d); /* without locks; d must be pinned */
 /* Loads d's listing from the cache index. With `any`, which is for outages, it also accepts
- * an earlier mount's listing that lacks no local change (change_stamps.h). Returns false if there
+ * an earlier mount's listing that lacks no change through this cache. Returns false if there
  * is no usable listing. Under d->lock. */
 bool vfs_restore(struct zc_vfs *v, struct vfs_dir *d, bool any);
 /* Loads a directory's listing from the source's snapshot. 0, -ENOMEM, or -EIO if the snapshot is

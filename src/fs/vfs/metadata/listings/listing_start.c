@@ -20,6 +20,8 @@ static void list_read(struct zc_vfs *v, struct vfs_dir *d)
 static bool list_is_cached(struct zc_vfs *v, struct vfs_dir *d, const struct vfs_wait *w)
 {
     zc_assert_locked(&d->lock);
+    if (w->since_ns)
+        return vfs_dir_is_complete(d) && d->listed_ns >= w->since_ns;
     if (w->name)
         return vfs_dir_can_answer(v, d, w->name);
     return vfs_dir_fresh(v, d) && !vfs_listing_is_outdated(v, d, w->contradiction);
@@ -41,8 +43,8 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
         return;
     }
     pthread_mutex_lock(&d->lock);
-    bool away = d->src && atomic_load(&d->src->unreachable_until_s) > vfs_now_s(v);
-    bool restored = !vfs_dir_is_complete(d) && !d->listing && vfs_keeps_listing(v, d) &&
+    bool away = d->src && vfs_is_unreachable(v, d->src);
+    bool restored = !vfs_dir_is_complete(d) && !d->listing && vfs_keeps_listing(d) &&
                     (away || (d->src->cfg.frozen && !d->tried_index)) && vfs_restore(v, d, away);
     d->tried_index = true;
     pthread_mutex_unlock(&d->lock);
@@ -55,6 +57,13 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
         w->done(w, 0);
         return;
     }
+    if (w && d->listing && d->list_asked_ns < w->since_ns) {
+        w->relist = vfs_list;
+        zc_list_push_back(&d->next_waiters, &w->link);
+        d->awaited = true;
+        pthread_mutex_unlock(&d->lock);
+        return;
+    }
     /* A reader must not follow a listing that may lack a change from before its opendir. */
     if (w && d->listing && (d->torn || d->contradiction.before_listing < w->contradiction))
         w->first = false;
@@ -62,6 +71,9 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
         zc_list_push_back(&d->waiters, &w->link);
     bool start = !d->listing;
     uint32_t most = w ? VFS_BIG_DIR : list_background_limit(d);
+    if (w && w->brief)
+        most = VFS_LOOKUP_LISTS_DIR;
+    bool alone = w && w->since_ns; /* no later call could use the listings of its siblings */
     d->wanted = (w && !w->name && !w->first) || (d->listing && d->wanted);
     d->awaited = (w && !w->background) || (d->listing && d->awaited);
     if (start) {
@@ -73,7 +85,7 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
     }
     d->listing = true;
     pthread_mutex_unlock(&d->lock);
-    if (start && !vfs_tree_list(v, d, w && w->tree))
+    if (start && (alone || !vfs_tree_list(v, d, w && w->tree)))
         vfs_list_single(v, d, most);
 }
 

@@ -22,12 +22,14 @@ void vfs_staged_attach(struct zc_vfs *v, struct zc_staged *f, struct vfs_dir *d,
 /* Removes f from the table. Returns true if `to` has taken over its entry, in which case `to` has
  * one more writer. Returns false if `to` is NULL or can no longer be opened for writing. */
 bool vfs_staged_detach(struct zc_vfs *v, struct zc_staged *f, struct zc_staged *to);
-/* Returns true if `name` is a staged file that has been idle (zc_staged_is_idle) for the TTL. Under
- * d->lock, as is the next function. */
+/* Returns true if `name` is a staged file that has been idle (zc_staged_is_idle) for the TTL, or at
+ * all in a close-to-open source. Under d->lock, as are the next two functions. */
 bool vfs_staged_is_expired(struct zc_vfs *v, struct vfs_dir *d, const char *name);
 /* Removes `name` if it is an idle staged file and the store has another version. */
 void vfs_staged_revalidated(struct zc_vfs *v, struct vfs_dir *d, const char *name,
                             const char *version, int64_t asked_ns);
+/* In a close-to-open source, removes the idle staged files that a listing lacks at its end. */
+void vfs_staged_listed(struct zc_vfs *v, struct vfs_dir *d);
 /* entry_rename.c: adds a new inode for `name`, replacing any entry of that name. f is its staged
  * file, or NULL. `ino` is its st_ino; 0 generates a new one. */
 int vfs_dir_put(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a,

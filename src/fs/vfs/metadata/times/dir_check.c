@@ -274,7 +274,7 @@ static bool check_pays(struct zc_vfs *v, const struct vfs_dir *d)
     zc_assert_locked(&d->lock);
     int64_t idle_ns = zc_now_ns() - d->looked_up_ns - CHECK_WAIT_NS;
     uint32_t periods = ZC_MAX(d->live / VFS_BIG_DIR, 1U);
-    return !d->listing && !d->lookups_in_flight &&
+    return !d->listing && zc_list_empty(&d->queries) &&
            (!d->looked_up_ns || idle_ns > d->src->cfg.ttl_ns) &&
            vfs_now_s(v) - check_last_s(d) >= periods * check_period_s(d->src);
 }
