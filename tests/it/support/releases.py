@@ -14,12 +14,12 @@ from servers import s3
 from support import time_limit
 from support.paths import ROOT
 
-RELEASE_0_8, RELEASE_0_9 = "b04b1ebd", "49250aa4"
+RELEASE_0_8, RELEASE_0_9, RELEASE_0_10 = "b04b1ebd", "49250aa4", "3f3ed09a"
 RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e", "96df7a11", "2b46af5d", "f0487b21",
             "6103374a", "6f89fe6b", RELEASE_0_8, RELEASE_0_9]
 PREVIOUS = RELEASES[-1]
 WITHOUT_LOCATE = "6103374a"  # the last release that lacks `zcache locate`
-IN_GATE = ["96df7a11", "2b46af5d", RELEASE_0_9]
+IN_GATE = ["96df7a11", "2b46af5d", RELEASE_0_9, RELEASE_0_10]
 
 
 def release_version(commit):

@@ -3,7 +3,9 @@
 
 DIFFERENTIAL_CASES chooses the cases to run by glob patterns, such as 'default-slow-*-other-rsync'.
 
-Sequences of jobs on used nodes are compared with the history of the store. ZCACHE_MODEL_SEED gives their first seed."""
+Sequences of jobs on used nodes are compared with the history of the store. ZCACHE_MODEL_SEED gives their first seed.
+
+Separate mounts of one store take turns at random operations, which are compared with one directory on ext4."""
 
 import collections
 import os
@@ -16,17 +18,20 @@ import pytest
 from support.differential.accepted import acceptance
 from support.differential.cases import CASES, MODES
 from support.differential.compare import Comparison
+from support.differential.concurrent_readers import stale_calls
 from support.differential.mounted import Batch
 from support.differential.neighbours import NEIGHBOUR_CASES, NeighbourCase, judge
 from support.differential.programs import PROGRAMS
 from support.differential.reference import Reference
+from support.differential.separate_mounts import first_difference
 from support.differential.sequence_run import SequenceRun
 from support.differential.sequences import EVENTS, NEW_MOUNT, draw
 from support.differential.trees import matches
 from support.layouts import LAYOUTS
 from support.paths import ROOT
-from support.releases import RELEASE_0_8, RELEASE_0_9, release_binary
+from support.releases import RELEASE_0_8, RELEASE_0_9, RELEASE_0_10, release_binary
 from support.seeds import seed_or, seeds_or
+from support.sources import Source
 from support.zcache import Zcache
 
 pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -259,3 +264,39 @@ def test_the_sequences_of_the_gate_find_the_faults_of_release_0_9(work, run_sequ
             {seed for seed, job, fault in found if fault.kind == "downloaded_again" and "other_point" in job.events}}
     print(seeds)
     assert all(seeds.values()), seeds
+
+
+def compare_separate_mounts(zc, request, kind, options, steps, with_scanner):
+    source = Source(kind, os.path.join(zc.work, "store"), lambda: request.getfixturevalue("hdfs_cluster"))
+    try:
+        place = source.place(f"separate-{os.path.basename(zc.work)}")
+        mounts = [pathlib.Path(place.mount(zc, "--writable", *options)) for _ in range(2)]
+        return first_difference(mounts, pathlib.Path(zc.work, "local"), seed_or(1), steps, with_scanner)
+    finally:
+        zc.finish()
+        source.stop()
+
+
+@pytest.mark.parametrize("kind, options, with_scanner", [
+    pytest.param("versitygw", [], False, id="s3"),
+    pytest.param("versitygw", [], True, id="s3-scanner"),
+    pytest.param("versitygw", ["--metadata-ttl", "minimal"], True, id="s3-minimal"),
+    pytest.param("file", [], True, id="file"),
+    pytest.param("webhdfs", [], True, id="hdfs", marks=[pytest.mark.nightly, pytest.mark.hdfs]),
+    pytest.param("gcs", [], True, id="gcs", marks=pytest.mark.nightly),
+    pytest.param("azure", [], True, id="azure", marks=pytest.mark.nightly)])
+def test_separate_mounts_behave_like_one_disk(zc, request, kind, options, with_scanner):
+    if found := compare_separate_mounts(zc, request, kind, options, 400, with_scanner):
+        pytest.fail("\n".join(found), pytrace=False)
+
+
+@pytest.mark.nightly
+def test_the_separate_mounts_of_release_0_10_differ_from_one_disk(work, request):
+    zc = Zcache(release_binary(RELEASE_0_10), os.path.join(work, RELEASE_0_10))
+    assert compare_separate_mounts(zc, request, "versitygw", [], 400, with_scanner=False)
+
+
+@pytest.mark.parametrize("with_scanner", [False, True], ids=["alone", "scanner"])
+def test_concurrent_readers_see_what_was_stored_before_their_calls(zc, stores, new_bucket, with_scanner):
+    server = stores.get("versitygw")
+    assert stale_calls(zc, server, new_bucket(server), seed_or(1), with_scanner) == {}
