@@ -61,19 +61,3 @@ def drops(count: int) -> bool:
 def items_consumed() -> int | None:
     """Returns how many items the loader had taken from the sampler whose state is being restored, if known."""
     return next((position[0] for position in map(_position, _arguments("state_dict")) if position), None)
-
-
-def restored_position(loader: Any) -> tuple[int, bool]:
-    """Returns how many batches a StatefulDataLoader had yielded in the pass that its next iteration restores, and
-    whether that pass had raised StopIteration. That is (0, False) if it restores none, and for other loaders."""
-    if not hasattr(loader, "next_iter_state"):
-        return 0, False
-    # A call of state_dict() before the iteration moves the restored state into an iterator.
-    state = loader.state_dict() if getattr(loader, "_initial_iter_for_state_dict", False) else loader.next_iter_state
-    if not state:
-        return 0, False
-    if "_snapshot" in state:  # the loader has workers
-        position = state["_snapshot"]["_snapshot_step"] + state["_steps_since_snapshot"]
-    else:
-        position = state["_num_yielded"]
-    return position, bool(state.get("_iterator_finished"))

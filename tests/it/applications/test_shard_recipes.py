@@ -7,17 +7,12 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from unittest import mock
 
 import pytest
 from servers import s3
 from support.guides import Guide
 from support.paths import ROOT, libraries_of, python_of
-from support.ranks import environment, run_ranks
-from support.releases import RELEASE_0_9, release_files
-
-sys.path.insert(0, f"{ROOT}/python/src")
-from zcache import in_lockstep  # noqa: E402
+from support.ranks import environment
 
 # Nine shards of 3 to 35 samples. Each sample has its own label.
 SAMPLES = 171
@@ -99,33 +94,3 @@ def test_mosaicml_streaming_reads_every_sample_from_a_read_only_mount(zc, compre
     script = WRITE_MDS + recipe + "assert data.num_shards > 1 and sorted(data, key=lambda s: s['n']) == samples"
     subprocess.run([python_of("writers-full"), "-c", script, compression], cwd=zc.work, check=True,
                    env={**zc.env, "PYTHONPATH": libraries_of("mosaic")})
-
-
-@pytest.mark.nightly
-def test_an_idle_rank_repeats_its_data_and_not_one_batch():
-    """A weight of 0 does not stop the running statistics of batch normalization."""
-    torch = mock.Mock(distributed=mock.Mock(get_world_size=lambda: 2))
-    torch.tensor.side_effect = ([0] + [2] * 3 + [1] * 6 + [0]) * 2 + [0]  # the position, then each step's active ranks
-    with mock.patch.dict(sys.modules, {"torch": torch, "torch.distributed": torch.distributed}):
-        assert list(in_lockstep("abc", "cpu")) == list(zip("abcabcabc", [1] * 3 + [0] * 6))
-        assert list(in_lockstep(iter("abc"), "cpu")) == list(zip("abccccccc", [1] * 3 + [0] * 6))
-        with pytest.raises(ValueError, match="has no samples"):
-            next(in_lockstep("", "cpu"))
-
-
-@pytest.mark.parametrize("loaders", [
-    pytest.param("plain shuffled stream inspected release", marks=pytest.mark.nightly),
-    pytest.param("workers persistent", marks=pytest.mark.full)])
-def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one(zc, loaders):
-    [torchdata] = glob.glob(f"{s3.CACHE}/torchdata/lib/python3*/site-packages")
-    release = release_files(RELEASE_0_9, "python/src", zc.work)
-    arguments = [[torchdata, release, size, *loaders.split()] for size in (2, 7, 5)]
-    for differences in run_ranks(zc, "lockstep_resume.py", arguments):
-        assert differences == dict.fromkeys(loaders.split(), [])
-
-
-@pytest.mark.nightly
-def test_only_one_rank_may_have_a_progress_bar(zc):
-    [torchdata] = glob.glob(f"{s3.CACHE}/torchdata/lib/python3*/site-packages")
-    weights = run_ranks(zc, "lockstep_progress.py", [[torchdata, size] for size in (3, 5)])
-    assert weights == [[1, 1, 1, 0, 0], [1, 1, 1, 2, 2]]
