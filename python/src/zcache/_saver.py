@@ -3,7 +3,11 @@
 
 The caller's thread writes a file under a temporary name, for which zcache's close() does not wait for the store.
 Another thread renames it, which does wait, and then deletes older checkpoints. Each save has its own temporary
-name, so that it cannot publish the half-written file of another process."""
+name, so that it cannot publish the half-written file of another process.
+
+A save first deletes the temporary files that interrupted saves have left, because it may need their space. It spares
+those that a running saver has locked. Locks do not cross zcache mounts, nor the nodes of some other file systems, so
+a saver whose file has been deleted writes it again from its open descriptor."""
 
 from __future__ import annotations
 
@@ -12,12 +16,15 @@ import operator
 import os
 import re
 import secrets
+import shutil
 import warnings
 from collections.abc import Callable, Iterator
 from concurrent import futures
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO
+
+from ._locks import is_locked, open_locked
 
 
 def _torch_save(state: Any, file: BinaryIO) -> None:
@@ -39,10 +46,9 @@ def _temporary_name(number: int, suffix: str) -> str:
     return f"{_name(number, suffix)}.tmp.{secrets.randbits(63)}"
 
 
-def _numbers(directory: Path, suffix: str) -> list[int]:
-    """Returns the numbers of the complete checkpoints in ascending order. Unlike glob, listdir raises the errors that
-    would otherwise make a job start from scratch."""
-    matches = (re.match(r"checkpoint-([0-9]+)", name) for name in os.listdir(directory))
+def _numbers(names: list[str], suffix: str) -> list[int]:
+    """Returns the numbers of the complete checkpoints in ascending order."""
+    matches = (re.match(r"checkpoint-([0-9]+)", name) for name in names)
     return sorted(int(match[1]) for match in matches if match and match.string == _name(int(match[1]), suffix))
 
 
@@ -54,11 +60,10 @@ def _delete_leftover(path: Path) -> None:
         warnings.warn(f"cannot delete the temporary file of an earlier save: {error}", RuntimeWarning, stacklevel=1)
 
 
-def _temporaries(directory: Path, suffix: str) -> dict[Path, int]:
+def _temporaries(names: list[str], suffix: str) -> dict[str, int]:
     """Returns the temporary files of all savers, with their numbers. Release 0.9.0 appends no digits to them."""
-    matches = (re.fullmatch(r"(checkpoint-([0-9]+).*)\.tmp(\.[0-9]+)?", name) for name in os.listdir(directory))
-    return {directory / match[0]: int(match[2])
-            for match in matches if match and match[1] == _name(int(match[2]), suffix)}
+    matches = (re.fullmatch(r"(checkpoint-([0-9]+).*)\.tmp(\.[0-9]+)?", name) for name in names)
+    return {match[0]: int(match[2]) for match in matches if match and match[1] == _name(int(match[2]), suffix)}
 
 
 def _is_needless(number: int, stored: list[int], keep: int | None) -> bool:
@@ -66,20 +71,25 @@ def _is_needless(number: int, stored: list[int], keep: int | None) -> bool:
     return number in stored or (keep is not None and sum(each > number for each in stored) >= keep)
 
 
-def _prune(directory: Path, suffix: str, number: int, keep: int) -> None:
+def _prune(directory: Path, suffix: str, number: int, keep: int) -> set[str]:
     """Deletes the files that checkpoint `number` makes obsolete. The temporary files go first, because zcache would
-    upload them before it deletes a checkpoint beside them. Another saver may still be writing one that is needed."""
-    stored = [each for each in _numbers(directory, suffix) if each <= number]
-    for temporary, its_number in _temporaries(directory, suffix).items():
+    upload them before it deletes a checkpoint beside them. Another saver may still be writing one that is needed.
+    Returns the temporary files that remain."""
+    names = os.listdir(directory)
+    stored, remaining = [each for each in _numbers(names, suffix) if each <= number], set()
+    for temporary, its_number in _temporaries(names, suffix).items():
         if its_number < number and _is_needless(its_number, stored, keep):
-            _delete_leftover(temporary)
+            _delete_leftover(directory / temporary)
+        else:
+            remaining.add(temporary)
     for old in stored[:-keep]:
         (directory / _name(old, suffix)).unlink(missing_ok=True)
+    return remaining
 
 
 def _is_overtaken(temporary: Path, suffix: str, number: int, keep: int | None) -> bool:
     """Returns whether another saver has made a save needless, and has therefore deleted its temporary file."""
-    stored = _numbers(temporary.parent, suffix)
+    stored = _numbers(os.listdir(temporary.parent), suffix)
     return _is_needless(number, stored, keep) and (stored[-1] > number or not temporary.exists())
 
 
@@ -119,11 +129,78 @@ def newest_checkpoint(directory: str | os.PathLike[str], *, suffix: str = ".pt")
     """Returns the complete checkpoint of background_saver with the highest number. Returns None if the directory has
     no checkpoint or does not exist, and raises OSError if it cannot be listed."""
     _check_suffix(suffix)
-    try:
-        numbers = _numbers(Path(directory), suffix)
+    try:  # unlike glob, listdir raises the errors that would otherwise make a job start from scratch
+        numbers = _numbers(os.listdir(directory), suffix)
     except FileNotFoundError:
         return None
     return Path(directory, _name(numbers[-1], suffix)) if numbers else None
+
+
+class _Saver:
+    """The files of one background_saver."""
+
+    def __init__(self, directory: Path, suffix: str, keep: int | None) -> None:
+        self._directory, self._suffix, self._keep = directory, suffix, keep
+        self._leftovers: set[str] = set()  # temporary files of any saver, which may have been interrupted
+        self._has_failed = False
+        self._find_leftovers()
+
+    def _find_leftovers(self) -> None:
+        with suppress(OSError):  # a job may lack the permission to list
+            self._leftovers.update(_temporaries(os.listdir(self._directory), self._suffix))
+
+    def make_space(self) -> None:
+        """Lists the directory only after a failed save, because each listing can cost a request to the store."""
+        if self._has_failed:
+            self._find_leftovers()
+        unused = [name for name in sorted(self._leftovers, reverse=True) if not is_locked(self._directory / name)]
+        self._leftovers.difference_update(unused)
+        refused = []
+        for name in unused[:-1]:  # zcache refuses other deletions until a file that a full store has rejected is gone
+            try:
+                (self._directory / name).unlink(missing_ok=True)
+            except OSError:
+                refused.append(name)
+        for name in unused[-1:] + refused:
+            _delete_leftover(self._directory / name)
+
+    def write(self, number: int, fill: Callable[[BinaryIO], object]) -> BinaryIO:
+        """Writes a temporary file, and returns it open for reading and locked."""
+        temporary = self._directory / _temporary_name(number, self._suffix)
+        self._leftovers.add(temporary.name)
+        self._has_failed = True  # until the rename has succeeded
+        with ExitStack() as on_failure:
+            with open(temporary, "wb") as file:
+                try:
+                    locked = on_failure.enter_context(open_locked(temporary))
+                    fill(file)
+                except BaseException:
+                    with suppress(OSError):
+                        temporary.unlink()  # or the close would make zcache upload the fragment
+                    raise
+            on_failure.pop_all()
+        return locked
+
+    def _rename(self, file: BinaryIO, number: int) -> None:
+        temporary = Path(file.name)
+        try:
+            _rename_durably(temporary, self._directory / _name(number, self._suffix))
+        except FileNotFoundError:
+            if not _is_overtaken(temporary, self._suffix, number, self._keep):
+                raise
+        self._leftovers.discard(temporary.name)
+
+    def publish(self, file: BinaryIO, number: int) -> None:
+        """Gives a result of write() its final name, closes it, and deletes older checkpoints."""
+        with file:
+            try:
+                self._rename(file, number)
+            except FileNotFoundError:  # a saver that cannot see the lock has taken the file for a leftover
+                with self.write(number, lambda copy: shutil.copyfileobj(file, copy)) as second:
+                    self._rename(second, number)
+        self._has_failed = False
+        if self._keep is not None:
+            self._leftovers |= _prune(self._directory, self._suffix, number, self._keep)
 
 
 @contextmanager
@@ -133,9 +210,9 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
     ends. The next save and the end of the block wait for that upload, and raise its error.
 
     `write` is torch.save by default. The file is named checkpoint-NUMBER, with at least nine digits and the suffix,
-    and the directory is created if necessary. After each upload, the saver keeps the last `keep` checkpoints up to that
-    number, and deletes the temporary files that interrupted saves of this and earlier numbers have left. If `keep` is
-    None, it deletes only those of this number."""
+    and the directory is created if necessary. Before each save, the saver deletes the temporary files that interrupted
+    saves have left. After each upload, it keeps the last `keep` checkpoints up to that number, or all if `keep` is
+    None."""
     _check_suffix(suffix)
     if keep is not None and operator.index(keep) < 1:
         raise ValueError(f"keep must be at least 1, or None to keep all checkpoints, but is {keep}")
@@ -143,27 +220,8 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
         raise TypeError(f"write must be a function of the state and a binary file, but is {write!r}")
     top = Path(directory).absolute()
     top.mkdir(parents=True, exist_ok=True)  # only once: after an unmount, a save must not go to the bare mount point
+    saver = _Saver(top, suffix, keep)
     uploads: list[futures.Future[None]] = []
-    inherited: dict[Path, int] = {}  # the temporary files that earlier jobs have left
-    with suppress(OSError):  # a job may lack the permission to list
-        inherited = _temporaries(top, suffix)
-    unpublished: dict[int, Path] = {}  # the temporary files whose rename has not succeeded, by number
-
-    def publish(temporary: Path, number: int) -> None:
-        try:
-            _rename_durably(temporary, top / _name(number, suffix))
-        except FileNotFoundError:
-            if not _is_overtaken(temporary, suffix, number, keep):
-                raise
-        unpublished.pop(number, None)
-        first = number if keep is None else 0
-        for leftover in [path for path, each in inherited.items() if first <= each <= number]:
-            del inherited[leftover]
-            _delete_leftover(leftover)
-        for failed in [each for each in list(unpublished) if first <= each < number]:
-            _delete_leftover(unpublished.pop(failed))
-        if keep is not None:
-            _prune(top, suffix, number, keep)
 
     def wait() -> None:
         while futures.wait(uploads).done:  # an interrupted wait leaves the upload in the list
@@ -174,18 +232,9 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
         if number < 0:
             raise ValueError(f"the number of a checkpoint must not be negative, but is {number}")
         wait()
-        if number in unpublished:  # zcache would keep trying to upload the failed attempt
-            _delete_leftover(unpublished.pop(number))
-        temporary = top / _temporary_name(number, suffix)
-        with open(temporary, "wb") as file:
-            try:
-                write(state, file)
-            except BaseException:
-                with suppress(OSError):
-                    temporary.unlink()  # or the close would make zcache upload the fragment
-                raise
-            unpublished[number] = temporary
-        uploads.append(thread.submit(publish, temporary, number))
+        saver.make_space()
+        file = saver.write(number, lambda file: write(state, file))
+        uploads.append(thread.submit(saver.publish, file, number))
         return uploads[-1]
 
     with futures.ThreadPoolExecutor(1) as thread:

@@ -5,8 +5,10 @@
 import contextlib
 import copy
 import errno
+import fcntl
 import io
 import os
+import random
 import re
 import select
 import signal
@@ -16,8 +18,10 @@ import threading
 from pathlib import Path
 
 import pytest
+from servers.filterproxy import Rejection
 from support.data import MIB
 from support.guides import Guide
+from support.machine import require
 from support.paths import ROOT, libraries_of, python_of
 from support.recorded_bucket import BUSY, DENIED, recorded_bucket  # noqa: F401
 from support.releases import RELEASE_0_9, release_binary, release_files
@@ -56,7 +60,7 @@ threading.settrace(trace)
 with background_saver(directory, write_twice) as save:
     save(b"3\\0", 3)
 """
-STEPS = ["with open(", "    write(state, file)", "thread.submit(", "return uploads", "os.replace(", "for old in",
+STEPS = ["with open(", "    fill(file)", "thread.submit(", "return uploads", "os.replace(", "for old in",
          "_name(old, suffix)", "uploads.pop("]
 
 
@@ -246,41 +250,150 @@ def test_a_save_that_interrupts_another_is_stored_intact(bucket):
     assert bucket.contents()[key(1)] == b"\0from the handler"
 
 
-@pytest.mark.parametrize("place", ["mount", "local"])
-@pytest.mark.parametrize("second_saves, error", [([3], None), ([3, 4], None), ([4, 5], None), ([4], FileNotFoundError)])
-def test_a_second_saver_tears_no_checkpoint(bucket, tmp_path, place, second_saves, error):
-    """The second saver works while the first has written half of checkpoint 3. The first one fails only if that
-    checkpoint is then missing, although `keep` covers it."""
+@pytest.mark.parametrize("place", ["mount", "local", "without locks"])
+@pytest.mark.parametrize("starts_late", [False, True], ids=["running", "starting"])
+@pytest.mark.parametrize("second_saves, kept", [
+    ([3], {3: b"halfhalf"}), ([2], {2: b"second", 3: b"halfhalf"}), ([4], {3: b"halfhalf", 4: b"second"}),
+    ([4, 5], {4: b"second", 5: b"second"})])
+def test_a_second_saver_neither_tears_nor_fails_a_save(bucket, tmp_path, monkeypatch, place, starts_late, second_saves,
+                                                       kept):
+    """The second saver works while the first has written half of checkpoint 3."""
     def write_halves(data, file):
         os.write(file.fileno(), data)
-        with background_saver(top, write_bytes) as second:
-            for number in second_saves:
-                second(b"\0second", number)
-        assert newest_checkpoint(top).read_bytes() == b"\0second"
-        os.write(file.fileno(), data)
-
-    top = Path(bucket.mount(), "run") if place == "mount" else tmp_path
-    with pytest.raises(error) if error else contextlib.nullcontext(), background_saver(top, write_halves) as first:
-        first(b"\0half", 3)
-    assert {path.name: path.read_bytes() for path in top.iterdir()} == {
-        Path(key(number)).name: b"\0second" for number in second_saves}
-
-
-@pytest.mark.parametrize("place", ["mount", "local"])
-@pytest.mark.parametrize("second_saves, kept", [([3], {3: b"halfhalf"}), ([4], {3: b"halfhalf", 4: b"second"}),
-                                                ([4, 5], {4: b"second", 5: b"second"})])
-def test_a_running_saver_spares_a_needed_save_of_another(bucket, tmp_path, place, second_saves, kept):
-    def write_halves(data, file):
-        os.write(file.fileno(), data)
+        second = savers.enter_context(background_saver(top, write_bytes)) if starts_late else running
         for number in second_saves:
             second(b"second", number).result()
+            assert newest_checkpoint(top).read_bytes() == b"second"
+        spared.append(os.path.exists(file.name))
         os.write(file.fileno(), data)
 
-    top = Path(bucket.mount(), "run") if place == "mount" else tmp_path
-    with background_saver(top, write_bytes) as second, background_saver(top, write_halves) as first:
-        first(b"half", 3)
+    def refuse(*_):
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    if place == "without locks":
+        monkeypatch.setattr(fcntl, "fcntl", refuse)
+    top, spared = Path(bucket.mount(), "run") if place == "mount" else tmp_path, []
+    with contextlib.ExitStack() as savers:
+        running = savers.enter_context(background_saver(top, write_bytes))
+        savers.enter_context(background_saver(top, write_halves))(b"half", 3)
+    if place == "without locks" and starts_late and second_saves == [3]:
+        kept = {3: b"second"}
+    assert place == "without locks" or spared == [3 in kept]
     assert {path.name: path.read_bytes() for path in top.iterdir()} == {
         Path(key(number)).name: data for number, data in kept.items()}
+
+
+@pytest.mark.parametrize("second_number", [3, 4])
+def test_a_saver_on_another_mount_neither_tears_nor_fails_a_save(bucket, second_number):
+    """The store shows a mount's first large save under its temporary name, until it has been copied."""
+    def hold_copy(request):
+        if request.headers["x-amz-copy-source"]:
+            copying.set()
+            released.wait()
+
+    copying, released, data = threading.Event(), threading.Event(), random.randbytes(40 * MIB)
+    bucket.proxy.lock, bucket.proxy.filter = contextlib.nullcontext(), hold_copy
+    with background_saver(Path(bucket.mount(), "run"), write_bytes) as first:
+        try:
+            upload = first(data, 3)
+            assert copying.wait(HANG_S) and any(".tmp" in name for name in bucket.contents())
+            with background_saver(Path(bucket.mount(), "run"), write_bytes) as second:
+                second(b"second", second_number)
+            assert list(bucket.contents()) == [key(second_number)]
+        finally:
+            released.set()
+        upload.result()
+    first, second = {key(3): data}, {key(second_number): b"second"}
+    assert bucket.contents() in (first | second, second | first)
+
+
+# Saves checkpoints 1 and 2, and is killed when it has written most of the one that its argument names.
+KILLED_JOB = """
+import os, signal, sys
+from zcache import background_saver
+def write(number, file):
+    os.write(file.fileno(), bytes(900_000))
+    if number > 2:
+        os.kill(os.getpid(), signal.SIGKILL)
+    os.write(file.fileno(), bytes(100_000))
+with background_saver(sys.argv[1], write) as save:
+    for number in 1, 2, int(sys.argv[2]):
+        save(number, number)
+"""
+CHECKPOINT, QUOTA, FULL = bytes(1_000_000), 3_500_000, Rejection(403, "QuotaExceeded")
+
+
+@pytest.fixture
+def tight_disk(tmp_path):
+    require("root")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={QUOTA}", "none", tmp_path], check=True)
+    yield tmp_path
+    subprocess.run(["umount", tmp_path], check=True)
+
+
+@pytest.mark.parametrize("keep", [2, None])
+@pytest.mark.parametrize("killed_in", [3, 4, 5])
+def test_a_killed_save_leaves_space_for_the_next_one(tight_disk, killed_in, keep):
+    job = subprocess.run([sys.executable, "-Bc", KILLED_JOB, tight_disk, str(killed_in)],
+                         env={"PYTHONPATH": SOURCE.parents[1]}, check=False)
+    assert job.returncode == -signal.SIGKILL and len(os.listdir(tight_disk)) == 3
+    with background_saver(tight_disk, write_bytes, keep=keep) as save:
+        save(CHECKPOINT, 4)
+    assert sorted(os.listdir(tight_disk)) == [Path(key(number)).name for number in (1, 2, 4)[bool(keep):]]
+
+
+def limit(bucket):
+    def reject_above_quota(request):
+        size = int(request.headers["Content-Length"] or 0) if request.operation == "PutObject" else 0
+        is_full = size and size + sum(map(len, bucket.contents().values())) > QUOTA
+        return FULL if is_full else bucket.filter(request)
+
+    bucket.proxy.filter = reject_above_quota
+
+
+@pytest.mark.parametrize("options", [[], ["--write-back"]], ids=["default", "write-back"])
+@pytest.mark.parametrize("number", [3, 4, 5])
+@pytest.mark.parametrize("is_running", [False, True], ids=["restarted", "running"])
+def test_a_leftover_in_a_full_bucket_fails_at_most_the_save_that_finds_it(zc, bucket, is_running, number, options):
+    """A saver learns from its failure that another job has left a file since its last listing."""
+    for old in 1, 2:
+        bucket.put(key(old), CHECKPOINT)
+    if not is_running:
+        bucket.put(key(number) + ".tmp.1", CHECKPOINT)
+    limit(bucket)
+    m = bucket.mount(*options)
+    with background_saver(Path(m, "run"), write_bytes) as save:
+        if is_running:
+            bucket.put(key(number) + ".tmp.1", CHECKPOINT)
+            zc.ok("refresh", m)
+            save(CHECKPOINT, 4)
+            with pytest.raises(OSError, match="quota"):
+                save(CHECKPOINT, 4)
+        save(CHECKPOINT, 4)
+    assert m.umount().returncode == 0 and list(bucket.contents()) == [key(2), key(4)]
+
+
+def test_a_forked_worker_does_not_keep_the_checkpoint_open(tmp_path):
+    def write(data, file):
+        if not (pid := os.fork()):
+            os._exit(sum(os.path.realpath(link) == file.name for link in Path("/proc/self/fd").iterdir()))
+        descriptors.append(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+
+    descriptors = []
+    with background_saver(tmp_path, write) as save:
+        save(b"", 1)
+    assert descriptors == [1], "only the descriptor that write() has got"
+
+
+def test_a_save_lists_its_directory_at_most_once(tmp_path, monkeypatch):
+    listings, listdir = [], os.listdir
+    for keep, count in (2, 3), (None, 0):
+        with monkeypatch.context() as patch, background_saver(tmp_path, write_bytes, keep=keep) as save:
+            patch.setattr(os, "listdir", lambda path: listings.append(path) or listdir(path))
+            for number in 1, 2, 3:
+                save(b"", number)
+        assert len(listings) == count
+        listings.clear()
 
 
 @pytest.mark.parametrize("keep", [2, None])
@@ -296,15 +409,15 @@ def test_a_restarted_job_leaves_no_copy_of_its_predecessors_refused_save(bucket,
 
 
 @pytest.mark.parametrize("keep", [2, None])
-def test_a_stored_checkpoint_removes_only_the_leftovers_up_to_its_number(bucket, keep):
-    earlier = [key(1) + ".tmp", key(4) + ".tmp.4711"]  # release 0.9.0 has the first form
-    others = [key(6) + ".tmp.1", key(1) + ".tmp.old", key(1) + ".bak.tmp",
+def test_a_save_removes_only_the_leftovers_of_savers(bucket, keep):
+    leftovers = [key(1) + ".tmp", key(4) + ".tmp.4711", key(6) + ".tmp.1"]  # release 0.9.0 has the first form
+    others = [key(1) + ".tmp.old", key(1) + ".bak.tmp",
               "run/checkpoint-1.pt.tmp", "run/checkpoint-000000001.bin.tmp.1"]
-    for name in [*earlier, key(5) + ".tmp", key(5) + ".tmp.1", *others]:
+    for name in [*leftovers, key(5) + ".tmp", key(5) + ".tmp.1", *others]:
         bucket.put(name, b"half")
     with background_saver(Path(bucket.mount(), "run"), write_bytes, keep=keep) as save:
         save(b"5", 5)
-    assert set(bucket.contents()) == {key(5), *others, *([] if keep else earlier)}
+    assert set(bucket.contents()) == {key(5), *others}
 
 
 # Prints the newest checkpoint, and saves those that its arguments name. The last save fails in the middle of the file.
@@ -360,11 +473,11 @@ def test_a_job_without_the_permission_to_delete_succeeds(bucket):
     bucket.put(key(0) + ".tmp", b"half")
     bucket.proxy.filter = lambda request: DENIED if request.operation == "DeleteObject" else None
     m = bucket.mount()
-    with background_saver(Path(m, "run"), write_bytes, keep=None) as save:
-        for number in 1, 2:
-            save(bytes(40 * MIB), number)
-    with pytest.warns(RuntimeWarning, match="cannot delete"), background_saver(Path(m, "run"), keep=3) as save:
-        save(0, 3)
+    for keep, numbers, size in (None, [1, 2], 40 * MIB), (3, [3], 1):
+        with pytest.warns(RuntimeWarning, match="cannot delete"):
+            with background_saver(Path(m, "run"), write_bytes, keep=keep) as save:
+                for number in numbers:
+                    save(bytes(size), number)
     assert "1 temporary object that zcache could not delete" in bucket.zc.ok("status", m).stdout
     assert m.umount().returncode == 0 and {key(1), key(2), key(3)} <= set(bucket.contents())
 
@@ -385,7 +498,7 @@ def write_bytes(data, file):
 def test_a_local_directory_keeps_the_last_checkpoints_and_all_other_files(tmp_path, keep, kept):
     top = tmp_path / "new/run"
     assert newest_checkpoint(top) is None
-    others = ["checkpoint-1.bin", "checkpoint-best.bin", "checkpoint-000000001.pt", "checkpoint-9999999999.bin.tmp"]
+    others = ["checkpoint-1.bin", "checkpoint-best.bin", "checkpoint-000000001.pt", "checkpoint-9.bin.tmp"]
     with background_saver(str(top), write_bytes, keep=keep, suffix=".bin") as save:
         save(b"0", 0).result()
         for name in others:
