@@ -60,7 +60,8 @@ empty_system() { # SUITE DIR
     mkdir -p "${2%/*}"
     for uri in $(apt_pools); do # try each mirror, because some carry only security updates
         rm -rf "$2.part"
-        if debootstrap --variant=minbase "$1" "$2.part" "$uri" >"$2.log" 2>&1; then
+        # All releases share the script of sid, but debootstrap does not know the names of later ones.
+        if debootstrap --variant=minbase "$1" "$2.part" "$uri" sid >"$2.log" 2>&1; then
             mv "$2.part" "$2"
             return 0
         fi

@@ -97,6 +97,29 @@ on_node() {
     return "$status"
 }
 
+# If the job has asked for GPUs per task, prints the option with which one task per node gets those of all its tasks.
+# A step that requests no GPUs would inherit the number for one task.
+gpu_option() {
+    local requests=$SLURM_TRES_PER_TASK request per_node='' details
+    # Older releases have a variable of their own.
+    [ -z "$SLURM_GPUS_PER_TASK" ] || requests=gres/gpu:${SLURM_GPUS_PER_TASK//,/,gres/gpu:}
+    for request in ${requests//,/ }; do
+        [[ $request =~ [:=][0-9]+$ ]] || request+=:1
+        if [[ $request =~ ^gres[/:]gpu(:([^:=]+))?[:=]([0-9]+)$ ]] && ((BASH_REMATCH[3] > 0)); then
+            per_node+=,${BASH_REMATCH[2]:+${BASH_REMATCH[2]}:}$((BASH_REMATCH[3] * ${SLURM_TASKS_PER_NODE%%[!0-9]*}))
+        fi
+    done
+    [ "$per_node" ] || return 0
+    if [[ $SLURM_TASKS_PER_NODE != *,* ]]; then
+        echo "--gpus-per-node=${per_node#,}"
+        return
+    fi
+    # The nodes differ, so the step must ask for all GPUs of the job, which scontrol lists as gpu:a100:3,gpu:h100:4.
+    details=$(scontrol --details show job "$SLURM_JOB_ID") || return
+    sed -n 's/^ *JOB_GRES=//p' <<<"$details" | head -n 1 | tr , '\n' |
+        awk -F : '$1 == "gpu" { count += $NF } END { print "--gpus=" count }'
+}
+
 run_step() {
     # Each job has its own key and its own two ports, so jobs can share a node.
     local +x port=$((20000 + SLURM_JOB_ID % 5000 * 2)) cluster='' signalled='' interrupted='' signal=''
@@ -126,13 +149,10 @@ run_step() {
     # gets no --cpus-per-task, which implies --exact.
     local +x for_srun=() for_command=() share='' gpus=''
     if [[ ! ${SLURM_TASKS_PER_NODE:-1} =~ ^1(\(x[0-9]+\))?$ ]]; then
-        for share in SLURM_{CPUS,GPUS,TRES}_PER_TASK SRUN_CPUS_PER_TASK; do
+        for share in SLURM_{CPUS,GPUS,TRES}_PER_TASK SRUN_CPUS_PER_TASK SLURM_{GPU,TRES}_BIND SLURM_NTASKS_PER_GPU; do
             [ -z "${!share}" ] || for_srun+=(-u "$share") for_command+=("$share=${!share}")
         done
-        # A step that requests no GPUs inherits the job's number for one task.
-        if [[ $SLURM_GPUS_PER_TASK && $SLURM_GPUS_ON_NODE && $SLURM_TASKS_PER_NODE != *,* ]]; then
-            gpus=--gpus-per-node=$SLURM_GPUS_ON_NODE
-        fi
+        gpus=$(gpu_option) || return
     fi
     (trap - INT QUIT && exec $detach env "${for_srun[@]}" srun --export=ALL --ntasks="$SLURM_JOB_NUM_NODES" \
         --ntasks-per-node=1 ${gpus:+"$gpus"} env "${for_command[@]}" ${UNSHARE:+unshare -Urm} \

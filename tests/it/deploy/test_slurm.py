@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""deploy/slurm/zcache.sbatch, submitted by an ordinary user to a real Slurm from Debian's packages.
+"""deploy/slurm/zcache.sbatch, submitted by an ordinary user to real Slurms from Debian's packages.
 
-Each of the two nodes has its own network, host name and mounts. The controller runs beside the store."""
+Each of the two nodes has its own network, host name and mounts. The controller runs beside the store. For the
+Slurm of another Debian release, these machines have that release's /usr."""
 
 import json
 import os
@@ -13,6 +14,7 @@ import subprocess
 import tempfile
 
 import pytest
+from servers import s3
 from support.cluster import Net
 from support.data import MIB, make_bytes
 from support.guides import Guide
@@ -23,6 +25,7 @@ from support.zcache import NO_FREE_SPACE_RATIO, wait_for
 pytestmark = pytest.mark.full
 
 NODES = ["node0", "node1"]
+SUITES = ["local", "trixie", "forky"]  # Debian 12 has Slurm 22.05, trixie 24.11, and forky at least 26.05.
 DATA = make_bytes(3 * MIB, 1)
 
 CONFIGURATION = """\
@@ -48,25 +51,34 @@ MpiDefault=none
 MailProg=/bin/true
 ReturnToService=2
 SlurmdParameters=config_overrides
-NodeName=node[0-1] Sockets=1 CoresPerSocket=2 ThreadsPerCore=1 RealMemory=2000 Gres=gpu:2
+NodeName=node[0-1] Sockets=1 CoresPerSocket=2 ThreadsPerCore=1 RealMemory=2000 Gres=gpu:old:2,gpu:new:2
 PartitionName=all Nodes=ALL Default=YES
 PartitionName=urgent Nodes=ALL PriorityTier=2
 """
 
-# Gives a daemon the host name $1, the directory $1/disk as /srv, and a /dev/fuse that users may open.
+GPUS = """\
+Name=gpu Type=old File=/dev/null
+Name=gpu Type=old File=/dev/zero
+Name=gpu Type=new File=/dev/full
+Name=gpu Type=new File=/dev/urandom
+"""
+
+# Gives a daemon the host name $1, the directory $1/disk as /srv, $2 as /usr, and a /dev/fuse that users may open.
 MACHINE = """
 hostname "$1"
 mount --bind hosts /etc/hosts
 mount --bind fuse /dev/fuse
 mount --bind "$1/disk" /srv
+mount --rbind "$2" /usr
 mount -t tmpfs none /tmp
-shift
+shift 2
 exec "$@"
 """
 
 
 class Slurm:
-    def __init__(self, top, net, store):
+    def __init__(self, top, net, store, suite):
+        self.usr = "/usr" if suite == "local" else f"{s3.CACHE}/slurm/{suite}"
         self.top, self.net, self.store, self.daemons = top, net, store, {}
         self.env = {"PATH": f"{top}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "SLURM_CONF": f"{top}/slurm.conf",
                     "HOME": f"{top}/home", "LOCAL_DISK": "/srv", "TEST_RUN": os.environ["TEST_RUN"], **store.env(),
@@ -76,7 +88,10 @@ class Slurm:
         for program in "munged", "slurmctld", "slurmd", "sbatch":
             assert shutil.which(program, path=self.env["PATH"]), f"{program} is missing: run scripts/setup --full"
         (self.top / "slurm.conf").write_text(CONFIGURATION.format(top=self.top))
-        (self.top / "gres.conf").write_text("Name=gpu File=/dev/null\nName=gpu File=/dev/zero\n")
+        (self.top / "gres.conf").write_text(GPUS)
+        if self.usr != "/usr":  # these releases would ask systemd for a cgroup
+            assert os.path.isdir(self.usr), f"{self.usr} is missing: run scripts/setup --tests --full"
+            (self.top / "cgroup.conf").write_text("CgroupPlugin=disabled\n")
         machines = {"head": "store", **{name: i for i, name in enumerate(NODES)}}
         (self.top / "hosts").write_text("".join(f"{self.net.address(i)} {name}\n" for name, i in machines.items()))
         subprocess.run(["mknod", "-m", "666", self.top / "fuse", "c", "10", "229"], check=True)
@@ -94,7 +109,7 @@ class Slurm:
         for name, i in machines.items():
             daemon = ["slurmctld", "-D"] if name == "head" else ["slurmd", "-D"]
             machine = [*self.net.prefix(i), "unshare", "--uts", "--mount", "sh", "-ec", MACHINE, "sh", name]
-            self.spawn(name, [*machine, *daemon])
+            self.spawn(name, [*machine, self.usr, *daemon])
             wait_for(lambda name=name: "started" in (self.top / f"{name}.log").read_text(), message=f"{name} is not up")
         wait_for(lambda: self.run("sinfo", "--noheader", "--format=%D %t") == "2 idle", message="no idle nodes")
 
@@ -143,8 +158,8 @@ class Slurm:
                 if os.path.realpath(link) == f"{self.top}/bin/zcache"]
 
 
-@pytest.fixture(scope="module")
-def slurm():
+@pytest.fixture(scope="module", params=SUITES)
+def slurm(request):
     with tempfile.TemporaryDirectory(prefix="zcache-slurm-", dir="/var/tmp") as name, Net(len(NODES)) as net:
         top = pathlib.Path(name)
         top.chmod(0o755)
@@ -155,7 +170,7 @@ def slurm():
         shutil.copy(os.environ.get("ZCACHE") or os.path.join(ROOT, "build/zcache"), top / "bin/zcache")
         shutil.copy(os.path.join(ROOT, "deploy/slurm/zcache.sbatch"), top / "home")
         store = net.store(top / "store")
-        cluster = Slurm(top, net, store)
+        cluster = Slurm(top, net, store, request.param)
         try:
             (top / "files").mkdir()
             (top / "files/sample").write_bytes(DATA)
@@ -261,6 +276,58 @@ def test_the_command_gets_the_resources_and_environment_of_a_plain_srun(slurm, o
         if options in TWO_TASKS_PER_NODE:
             changed = {name for name in changed if not re.match("SLURM(?!.*_PER_TASK)|.*_DEVICE|ZE_AFFINITY", name)}
         assert changed == {"DATA"}, sorted(changed)
+
+
+# Each way to ask for GPUs, with the numbers that the two nodes must get. The GPUs 2 and 3 are of the type "new".
+GPU_REQUESTS = {
+    "--gpus-per-task=2": [2, 2],
+    "--gpus=3": [1, 2],
+    "--ntasks-per-node=2 --gpus=5": [1, 4],
+    "--ntasks-per-node=2 --gpus-per-task=2": [4, 4],
+    "--ntasks-per-node=2 --gpus-per-task=1 --cpus-per-task=1": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-task=1 --cpus-per-gpu=1 --mem-per-gpu=100": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-task=1 --gpus=4": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-task=1 --gpus-per-node=2": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-task=1 --gres=gpu:2": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-task=1 --ntasks=4 --exclusive": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-task=new:1": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-task=new:1 --exclusive": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-task=2 --gpu-bind=closest": [4, 4],
+    "--ntasks-per-node=2 --gpus-per-node=3 --gpu-bind=single:1": [3, 3],
+    "--ntasks-per-node=2 --gres=gpu:new:2 --gpu-bind=map_gpu:0,1": [2, 2],
+    "--ntasks-per-node=2 --gpus-per-socket=2 --sockets-per-node=1": [2, 2],
+}
+NEWER_GPU_REQUESTS = {
+    "--ntasks-per-node=2 --tres-per-task=gres/gpu:1": [2, 2],
+    "--ntasks-per-node=2 --tres-per-task=cpu=1,gres/gpu:new=1": [2, 2],
+    "--ntasks-per-node=2 --gres=gpu:3 --tres-bind=gres/gpu:mask_gpu:1,2": [3, 3],
+}
+# These contradict the script's --ntasks-per-node=1, so the user's own batch script must call it.
+GPU_REQUESTS_BY_TASKS = {
+    "--ntasks=4 --gpus-per-task=1": [2, 2],
+    "--ntasks=3 --gpus-per-task=1": [1, 2],
+    "--ntasks=3 --gpus-per-task=2": [2, 4],
+    "--ntasks=3 --gpus-per-task=new:1": [1, 2],
+    "--ntasks=3 --gpus-per-task=1 --exclusive": [4, 4],
+    "--gpus=4 --ntasks-per-gpu=1": [2, 2],
+    "--gpus-per-node=1 --ntasks-per-gpu=2": [1, 1],
+}
+
+
+def test_the_command_gets_all_gpus_that_the_job_has_asked_for(slurm):
+    arguments = ["zcache.sbatch", "s3://data", "sh", "-c", 'echo "GPUs: $CUDA_VISIBLE_DEVICES"']
+    has_tres_options = "--tres-bind" in slurm.run("sbatch", "--help")
+    assert has_tres_options or slurm.usr == "/usr"
+    wrong = {}
+    for options, counts in {**GPU_REQUESTS, **GPU_REQUESTS_BY_TASKS,
+                            **(NEWER_GPU_REQUESTS if has_tres_options else {})}.items():
+        script = ["--wrap", shlex.join(["exec", "bash", *arguments])] if options in GPU_REQUESTS_BY_TASKS else arguments
+        job = slurm.run("sbatch", "--parsable", "--nodes=2", *options.split(), *script)
+        slurm.finish(job)
+        gpus = [set(found.split(",")) for found in re.findall(r"^GPUs: (\S+)", slurm.output(job), re.MULTILINE)]
+        if sorted(map(len, gpus)) != counts or ("new" in options and not set().union(*gpus) <= {"2", "3"}):
+            wrong[options] = gpus or slurm.output(job)
+    assert not wrong, "\n".join(map(str, wrong.items()))
 
 
 @pytest.mark.parametrize("options", [[], ["--array=1"]], ids=["job", "array"])
