@@ -38,6 +38,7 @@ if __name__ == "__main__":
 def test_a_job_prefetches_its_samples_and_saves_checkpoints(zc, stores, new_bucket):
     store = stores.get("versitygw")
     bucket = new_bucket(store, {f"data/{number}": b"%d" % number for number in range(3)})
+    store.client().put_object(Bucket=bucket, Key="run/checkpoint-000000009.pt.tmp.1", Body=b"interrupted")
     mount = zc.mount(f"s3://{bucket}", "--writable", "--prefetch", "off", server=store)
     job = Path(zc.work, "job.py")
     job.write_text(JOB)
@@ -45,6 +46,7 @@ def test_a_job_prefetches_its_samples_and_saves_checkpoints(zc, stores, new_buck
                                      env={**environment(zc), "TMPDIR": "/var/tmp"})  # short enough for a socket
     assert output == "checkpoint-000000003.pt\n"
     assert store.client().get_object(Bucket=bucket, Key="run/checkpoint-000000003.pt")["Body"].read() == b"201" * 3
+    assert not list(Path(mount.path, "run").glob("*.tmp.*"))
 
 
 def test_the_package_and_the_examples_compile():
