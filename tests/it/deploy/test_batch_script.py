@@ -18,7 +18,8 @@ pytestmark = pytest.mark.needs("fuse")
 
 JOB_ID = os.getpid()
 STAND_INS = {
-    "srun": 'while [ "${1#--}" != "$1" ]; do shift; done\n'
+    "srun": 'echo "$SLURM_TRES_BIND$SLURM_TRES_PER_TASK" "$@" >"$LOCAL_DISK/srun"\n'
+            'while [ "${1#--}" != "$1" ]; do shift; done\n'
             'export TASK=$$; echo $$ >"$LOCAL_DISK/task"; exec setsid "$@"',
     "scancel": 'echo "$*" >>"$LOCAL_DISK/scancel"; kill -"${1#--signal=}" "$(cat "$LOCAL_DISK/task")"',
     "scontrol": 'if [ "$2" = config ]; then echo "ProctrackType = proctrack/$TRACKING"; else echo 127.0.0.1; fi',
@@ -133,6 +134,18 @@ def test_signals_to_the_batch_shell_reach_only_its_own_command(submit, bucket, w
     job.send_signal(signal.SIGXCPU)
     assert result(job) == ("", signal.SIGXCPU)
     assert Path(work, "scancel").read_text().splitlines()[0] == f"--signal=USR1 --state=RUNNING {name}"
+
+
+@pytest.mark.parametrize(("name", "request_", "options"), [
+    ("GPUS", "1", ["--gpus-per-node=4"]), ("GPUS", "a100:2,3090:1", ["--gpus-per-node=a100:8,3090:4"]),
+    ("TRES", "cpu=8,gres/gpu=2", ["--gpus-per-node=8"]), ("TRES", "gres:gpu:1g.5gb", ["--gpus-per-node=1g.5gb:4"]),
+    ("TRES", "cpu=8,gres/gpumem=1", []), ("TRES", "gres/gpu=0", [])])
+def test_the_step_asks_for_the_gpus_of_all_tasks_of_a_node(submit, bucket, work, name, request_, options):
+    variables = {f"SLURM_{name}_PER_TASK": request_, "SLURM_TRES_BIND": "gres/gpu:per_task:1"}
+    job = submit(bucket.url, "printenv", *variables, SLURM_TASKS_PER_NODE="4(x2)", **variables)
+    assert result(job) == ("".join(value + "\n" for value in variables.values()), 0)
+    step = Path(work, "srun").read_text().partition(" env ")[0]
+    assert step.startswith(" --") and re.findall(r"--gpus\S+", step) == options
 
 
 def test_a_job_on_one_node_is_healthy(submit, bucket):

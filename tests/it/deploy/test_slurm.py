@@ -4,6 +4,7 @@
 Each of the two nodes has its own network, host name and mounts. The controller runs beside the store. For the
 Slurm of another Debian release, these machines have that release's /usr."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -154,8 +155,12 @@ class Slurm:
         return result
 
     def zcache_processes(self):
-        return [link for link in pathlib.Path("/proc").glob("[0-9]*/exe")
-                if os.path.realpath(link) == f"{self.top}/bin/zcache"]
+        found = []
+        for link in pathlib.Path("/proc").glob("[0-9]*/exe"):
+            with contextlib.suppress(OSError):  # any process can exit meanwhile
+                if os.path.realpath(link) == f"{self.top}/bin/zcache":
+                    found.append(link)
+        return found
 
 
 @pytest.fixture(scope="module", params=SUITES)
@@ -239,12 +244,12 @@ ONE_TASK_PER_NODE = ["", "--exclusive", "--exclusive --mem=0", "--exclusive --cp
                      "--mincpus=2", "--cpus-per-task=2 --mem-per-cpu=300", "--mem=700", "--gres=gpu:2 --exclusive",
                      "--gpus-per-node=1 --cpus-per-gpu=2", "--gpus-per-node=2 --mem-per-gpu=400",
                      "--gpus-per-task=2 --ntasks=2 --cpus-per-task=2", "--exclusive --hint=nomultithread",
-                     "--exclusive --export=ALL,SRUN_CPUS_PER_TASK=1"]
+                     "--exclusive SRUN_CPUS_PER_TASK=1"]
 TWO_TASKS_PER_NODE = ["--ntasks-per-node=2", "--ntasks-per-node=2 --cpus-per-task=1 --mem-per-cpu=300",
                       "--ntasks-per-node=2 --gres=gpu:2", "--ntasks-per-node=2 --gpus-per-task=1",
-                      "--ntasks-per-node=2 --cpus-per-task=1 --export=ALL,SRUN_CPUS_PER_TASK=1"]
+                      "--ntasks-per-node=2 --cpus-per-task=1 SRUN_CPUS_PER_TASK=1"]
 # These differ between any two jobs, or describe the shells.
-VOLATILE = re.compile(r"SLURM_(JOB_?ID|JOB_NAME|TASK_PID|.*_PORTS?)|SHLVL|_")
+VOLATILE = re.compile(r"SLURM_(JOB_?ID|JOB_(NAME|SLUID|START_TIME|END_TIME)|TASK_PID|.*_PORTS?)|SHLVL|_")
 
 
 def resources(slurm, job):
@@ -263,8 +268,11 @@ def test_the_command_gets_the_resources_and_environment_of_a_plain_srun(slurm, o
     """The user's environment also has every name that the script uses for a variable."""
     script = (slurm.top / "home/zcache.sbatch").read_text()
     names = set(re.findall(r"\b([a-z_]+)(?:\+?=| in )", script)) | {"JOB_KEY", "JOB_PORT"}
-    sbatch = ["env", *(f"{name}=mine" for name in names), "sbatch", "--parsable", "--nodes=2", "--ntasks-per-node=1",
-              *options.split()]
+    variables = [word for word in options.split() if not word.startswith("-")]
+    sbatch = ["env", *(f"{name}=mine" for name in names), *variables, "sbatch", "--parsable", "--nodes=2",
+              "--ntasks-per-node=1", *(word for word in options.split() if word not in variables)]
+    if "--mincpus" in options and slurm.usr != "/usr":  # newer releases refuse to leave a processor without a task
+        sbatch.append("--exclusive")
     command = ["/usr/bin/python3", "-ISc", RESOURCES]
     plain, expected = resources(slurm, slurm.run(*sbatch, "--wrap", shlex.join(["srun", *command])))
     cached, actual = resources(slurm, slurm.run(*sbatch, "zcache.sbatch", "s3://data", "--", *command))
