@@ -71,12 +71,17 @@ def interpreter(pytorch):
     return python_of("writers-full"), [libraries_of("datasets")]
 
 
+def parts(name, pytorch, expected, mark, count):
+    """Divides a table, so that each part meets the time limit on a busy machine."""
+    return [pytest.param(pytorch, dict(list(expected.items())[part::count]), id=f"{name}-{part}", marks=mark)
+            for part in range(count)]
+
+
 @pytest.mark.parametrize(("pytorch", "expected"), [
     pytest.param("debian", QUICK, id="quick", marks=pytest.mark.in_gate),
-    pytest.param("debian", GRID, id="debian", marks=pytest.mark.nightly),
-    pytest.param("current", GRID, id="current", marks=pytest.mark.full),
-    pytest.param("current", WORKERS, id="workers", marks=pytest.mark.full),
-    pytest.param("current", FRAMEWORKS, id="frameworks", marks=pytest.mark.full)])
+    *parts("debian", "debian", GRID, pytest.mark.nightly, 2), *parts("current", "current", GRID, pytest.mark.full, 2),
+    *parts("workers", "current", WORKERS, pytest.mark.full, 3),
+    *parts("frameworks", "current", FRAMEWORKS, pytest.mark.full, 2)])
 def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one_or_is_refused(zc, pytorch, expected):
     python, libraries = interpreter(pytorch)
     releases = {version: release_files(commit, "python/src", zc.work)
