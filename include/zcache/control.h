@@ -113,8 +113,8 @@
  * sources, "credentials" has the options that select the credentials of the file's source.
  * "state" is one of the states in zcache-staged(1); daemons before 0.8.0 omit it.
  * "undone_deletions": [{"id", "source", "path"}...] is present if unlinked or renamed files stay in
- * the store, and "lost_writes", of the same form, if failed writes have left no staged file. Daemons
- * up to 0.9.0 omit their "id".
+ * the store, and "lost_writes", of the same form, if failed or interrupted writes have left no staged
+ * file. Daemons up to 0.9.0 omit their "id".
  * "saving_attributes" is present beside "files" while an unmount waits for --persist-attributes. */
 #define ZCACHE_CONTROL_STAGED "/v1/staged"
 

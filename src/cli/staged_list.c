@@ -44,57 +44,6 @@ static void listing_print_files(const json_t *files)
         unsent_print_file(stdout, json_array_get(files, i));
 }
 
-/* Prints the command that gives up these lost changes. A daemon of release 0.9.0 or earlier gives them no IDs. */
-static void listing_advise_drop(const json_t *lost, const char *mount)
-{
-    if (!*zc_json_text(json_array_get(lost, 0), "id")) {
-        fputs("  To give them up, unmount, which reports them once.\n", stderr);
-        return;
-    }
-    fputs("  This command gives them up, and changes nothing in the store:\n"
-          "    zcache staged drop ",
-          stderr);
-    zc_text_print_shell_word(stderr, mount);
-    for (size_t i = 0; i < json_array_size(lost); i++)
-        fprintf(stderr, " %s", zc_json_text(json_array_get(lost, i), "id"));
-    fputc('\n', stderr);
-}
-
-/* Names the files in one array of lost changes. `before` and `after` surround their number. */
-static void listing_warn_of(const json_t *lost, const char *before, const char *after,
-                            const char *mount, const char *remedy)
-{
-    size_t n = json_array_size(lost);
-    if (n == 0)
-        return;
-    fflush(stdout);
-    fprintf(stderr, "zcache: warning: %s %zu file%s %s in ", before, n, zc_plural(n), after);
-    zc_text_print_shell_word(stderr, mount);
-    fputs(":\n", stderr);
-    for (size_t i = 0; i < n; i++) {
-        const json_t *change = json_array_get(lost, i);
-        fputs("    ", stderr);
-        zc_text_print_shell_word(stderr, zc_json_text(change, "path"));
-        fputs(" of ", stderr);
-        zc_text_print_escaped(stderr, zc_json_text(change, "source"));
-        if (*zc_json_text(change, "id"))
-            fprintf(stderr, " (ID %s)", zc_json_text(change, "id"));
-        fputc('\n', stderr);
-    }
-    fprintf(stderr, "  %s.\n", remedy);
-    listing_advise_drop(lost, mount);
-}
-
-static void listing_warn_of_losses(const json_t *reply, const char *mount)
-{
-    listing_warn_of(json_object_get(reply, "lost_writes"), "the store lacks failed writes to",
-                    "written", mount, "Repeat the changes if you need them");
-    listing_warn_of(json_object_get(reply, "undone_deletions"), "the store still has",
-                    "that applications deleted or renamed", mount,
-                    "To repeat the changes, wait until no file is staged, and run 'zcache refresh' "
-                    "first");
-}
-
 /* Returns 0 if the store has all files, as zc_unsent_verdict does. */
 static int listing_verdict(const struct staged_listing *l, struct zc_error *err)
 {
@@ -193,7 +142,7 @@ static int list_mount(struct zc_cli *c, const char *mount, struct staged_listing
     if (json_array_size(files) == 0)
         puts(listing_verdict(l, NULL) < 0 ? "this mount lists no staged files" : STAGED_NONE);
     unsent_advise(files, mount, legacy);
-    listing_warn_of_losses(l->reply, mount);
+    unsent_warn_of_losses(l->reply, mount);
     unsent_warn(&l->others);
     return 0;
 }
@@ -264,7 +213,7 @@ static void listing_add_mount(const struct zc_cli *c, const struct zc_mounted *m
     listing_merge(l, v, "lost_writes", m->at);
     listing_merge(l, v, "undone_deletions", m->at);
     if (!c->json)
-        listing_warn_of_losses(v, m->at);
+        unsent_warn_of_losses(v, m->at);
     if (c->json || json_array_size(files) == 0)
         return;
     fputs("in the mount ", stdout);

@@ -40,16 +40,24 @@ void unsent_advise(const json_t *files, const char *mount, bool legacy);
 /* Prints what the user can do about the files of a directory that is not in use. */
 void unsent_print_remedies(FILE *to, const struct zc_unsent_dir *dir);
 
+/* ------------------------------------------------------------------ unsent_losses.c */
+
+/* Warns on stderr of the lost changes in a running mount's list of staged files, with the remedies. */
+void unsent_warn_of_losses(const json_t *reply, const char *mount);
+/* Likewise for a directory that is not in use, with at most `limit` names of each kind. */
+void unsent_warn_of_left_losses(const struct zc_unsent_dir *dir, size_t limit);
+
 /* ------------------------------------------------------------------ unsent_report.c */
 
 /* Prints one line with a file's ID, size, age, path and error. */
 void unsent_print_file(FILE *to, const json_t *file);
-/* Prints all files to stdout, each with its source and its staging file, and then the remedies. */
+/* Prints all files to stdout, each with its source and its staging file, and then the remedies. Warns
+ * of all lost changes. */
 void unsent_print_all(const struct zc_unsent *all);
-/* Warns on stderr of each directory that is not in use and has unsent files, with the first names
- * and the remedies. */
+/* Warns on stderr of each directory that is not in use and has unsent files or lost changes, with the
+ * first names and the remedies. */
 void unsent_warn(const struct zc_unsent *all);
-/* Adds the member "unmounted" to a JSON object, if a directory that is not in use has files. */
+/* Adds the member "unmounted" to a JSON object, if a directory that is not in use has contents. */
 void unsent_add_json(const struct zc_unsent *all, json_t *to);
 
 #endif

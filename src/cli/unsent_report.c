@@ -72,6 +72,7 @@ void unsent_print_all(const struct zc_unsent *all)
         }
         print_renames(stdout, dir, "");
         unsent_print_remedies(stdout, dir);
+        unsent_warn_of_left_losses(dir, SIZE_MAX);
     }
 }
 
@@ -107,6 +108,7 @@ void unsent_warn(const struct zc_unsent *all)
     for (size_t i = 0; i < all->n; i++) {
         if (!all->dirs[i].in_use && zc_unsent_count(&all->dirs[i], NULL))
             warn_of_dir(&all->dirs[i]);
+        unsent_warn_of_left_losses(&all->dirs[i], UNSENT_WARN_FILES);
     }
 }
 
@@ -115,17 +117,19 @@ void unsent_add_json(const struct zc_unsent *all, json_t *to)
     json_auto_t *list = json_array();
     for (size_t i = 0; i < all->n; i++) {
         const struct zc_unsent_dir *dir = &all->dirs[i];
-        if (dir->in_use || (!json_array_size(dir->files) && !zc_unsent_count(dir, NULL)))
+        if (dir->in_use || (!json_array_size(dir->files) && !zc_unsent_count(dir, NULL) &&
+                            !json_object_size(dir->losses)))
             continue;
         /* Scripts that search the JSON text for pending uploads skip the files with "left". */
         json_auto_t *files = json_deep_copy(dir->files);
         for (size_t k = 0; k < json_array_size(files); k++)
             json_object_set_new(json_array_get(files, k), "left", json_true());
-        json_array_append_new(
-            list,
+        json_t *row =
             json_pack("{s:o s:o* s:I s:O s:O}", "dir", zc_json_string(dir->path), "mountpoint",
                       dir->mountpoint ? zc_json_string(dir->mountpoint) : NULL, "unreadable",
-                      (json_int_t)dir->unreadable, "files", files, "renames", dir->renames));
+                      (json_int_t)dir->unreadable, "files", files, "renames", dir->renames);
+        json_object_update(row, dir->losses);
+        json_array_append_new(list, row);
     }
     if (json_array_size(list))
         json_object_set(to, "unmounted", list);

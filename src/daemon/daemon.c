@@ -500,13 +500,16 @@ static void daemon_doubts(struct zc_daemon *d, struct zc_error *words)
 static int daemon_ready(struct zc_daemon *d, int (*ready)(void *user, const char *words),
                         void *user)
 {
-    struct zc_error words = {0};
+    struct zc_error words = {0}, losses;
     if (!d->handover_fd) /* who was told before, and programs wait */
         daemon_doubts(d, &words);
+    if ((!d->handover_fd || d->inherited.killed) && zc_daemon_losses_warning(d, &losses))
+        daemon_doubt(&words, "%s", losses.text);
     zc_supervisor_send_paths(d);
     int r = ready(user, words.text);
     if (d->handover_fd) /* whoever waits for the answer */
         r = 0;
+    d->reports_losses = r == 0;
     if (r == 0)
         zc_cache_tidy(d->cache);
     return r;
@@ -607,6 +610,7 @@ int zc_embedded_start(const struct zc_daemon_config *cfg, struct zc_embedded *ou
         zc_embedded_stop(&(struct zc_embedded){.daemon = d});
         return r;
     }
+    d->reports_losses = !cfg->resume.staging_dir;
     *out = (struct zc_embedded){.daemon = d,
                                 .files = zc_frontend_files(d),
                                 .vfs = d->vfs,

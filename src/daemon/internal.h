@@ -129,7 +129,8 @@ struct zc_daemon {
     bool applies_attrs;         /* see zc_attributes_ready; protected by `sources_lock` */
     _Atomic bool saving_attrs;  /* zc_attributes_stop is waiting for a store */
     struct zc_error lost_attrs; /* set by zc_attributes_stop if a store lacks records */
-    struct zc_error losses;     /* `lost_attrs` and the undone deletions, at shutdown */
+    struct zc_error losses;     /* `lost_attrs` and the lost changes, at shutdown */
+    bool reports_losses;        /* false: the shutdown leaves them to the next mount */
     struct zc_watch *watch;
     struct zc_supervisor *supervisor; /* NULL unless `zcache run` has started the mount */
     struct zc_inherited inherited;

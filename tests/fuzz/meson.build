@@ -30,6 +30,7 @@ fuzz_targets = [
   ['keystore', [net_dep], 200000],
   ['record', [cache_dep], 1000000],
   ['staged', [stage_dep, fetch_dep, cache_dep, backend_dep], 200000],
+  ['losses', [stage_dep, fetch_dep, cache_dep, backend_dep], 200000],
   ['gateway', [gateway_dep], 100000],
   ['gateway_auth', [gateway_dep, fake_headers], 50000],
   ['snapshot', [snapshot_dep], 60000],

@@ -66,7 +66,8 @@ endforeach
 # The daemon restarts in most sequences, and would spend two thirds of the time on the empty buckets of its inode table.
 sim_writes = executable('sim_writes', 'writes/main.c', 'writes/job.c', 'writes/machine.c', 'writes/store.c',
   'writes/disk.c', 'writes/model.c', 'writes/calls.c', 'writes/environment.c', 'writes/run.c',
-  'writes/released.c', '../unit/support/cachetest.c', file_sources, c_args: '-DFILE_BUCKETS=4',
+  'writes/released.c', 'writes/alarms.c',
+  '../unit/support/cachetest.c', file_sources, c_args: '-DFILE_BUCKETS=4',
   link_args: sim_writes_wraps, dependencies: [cmocka_dep, vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep])
 if get_option('b_sanitize') == 'none'
   test('sim-writes-all', sim_writes, args: ['all', '2'], suite: 'sim', timeout: 900)

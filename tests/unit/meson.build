@@ -131,6 +131,8 @@ unit_tests = [
     [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['data/staging', 'stage_messages', ['cachetest.c', 'stagetest.c', '../../sanitizers/invariants.c'],
     [stage_dep, fetch_dep, cache_dep, backend_dep]],
+  ['data/staging', 'losses', ['cachetest.c', 'stagetest.c', '../../sanitizers/invariants.c'],
+    [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['data/staging', 'stage_large', ['cachetest.c', 'stagetest.c', '../../sanitizers/invariants.c'],
     [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['data/staging', 'stage_quarantine', ['cachetest.c', 'stagetest.c', '../../sanitizers/invariants.c'],

@@ -79,6 +79,8 @@ static void predecessor_leave(const struct zc_predecessor *p)
     } else {
         zc_info("upgrade: process %d has the mount", p->successor);
         zc_keeper_free(d); /* the new daemon registers with the keeper itself */
+        if (d->stage)
+            zc_stage_note_successor(d->stage);
         zc_notify("MAINPID=%d", p->successor);
     }
     d->replaced = true;

@@ -4,6 +4,10 @@
 
 #include "daemon/staging/unsent.h"
 #include "base/json.h"
+#include "base/log.h"
+#include "base/path.h"
+#include "base/plural.h"
+#include "base/text.h"
 #include "base/thread.h"
 
 #include <errno.h>
@@ -45,8 +49,8 @@ static json_t *staged_files(struct zc_daemon *d)
 
 /* ------------------------------------------------------------------ lost changes */
 
-static void staged_add_loss(void *reply, const char *id, const char *identity, const char *path,
-                            enum zc_loss_kind kind)
+void zc_staged_add_loss(void *reply, const char *id, const char *identity, const char *path,
+                        enum zc_loss_kind kind)
 {
     const char *name = kind == ZC_LOSS_DELETION ? "undone_deletions" : "lost_writes";
     if (!json_object_get(reply, name))
@@ -56,15 +60,59 @@ static void staged_add_loss(void *reply, const char *id, const char *identity, c
                                     "path", zc_json_string(path)));
 }
 
+static void staged_count_loss(void *n, const char *id, const char *identity, const char *path,
+                              enum zc_loss_kind kind)
+{
+    ++*(size_t *)n;
+}
+
+bool zc_daemon_losses_warning(struct zc_daemon *d, struct zc_error *out)
+{
+    zc_autobuf struct zc_buf point = {0};
+    size_t n = 0;
+    if (d->stage)
+        zc_stage_each_loss(d->stage, staged_count_loss, &n);
+    if (n == 0)
+        return false;
+    if (zc_path_fd(d->cfg->mountpoint) < 0) { /* /dev/fd/N means nothing to another process */
+        zc_buf_addc(&point, ' ');
+        zc_text_add_shell_word(&point, d->cfg->mountpoint);
+    }
+    zc_error_set(out, -EIO,
+                 "an earlier mount has left %zu lost change%s; see: zcache staged list%s", n,
+                 zc_plural(n), point.len && !point.failed ? point.p : "");
+    return true;
+}
+
+static int staged_report_removal(struct zc_daemon *d, const struct zc_daemon_source *source,
+                                 struct zc_error *err)
+{
+    const struct zc_stage_source src = {.identity = source->identity,
+                                        .credentials = source->credentials};
+    return source->plan->o.writable ? zc_stage_report_losses(d->stage, &src, err) : 0;
+}
+
+static int staged_report_unmount(struct zc_daemon *d, struct zc_error *err)
+{
+    struct zc_error earlier = {0};
+    /* A mount that has failed and `zcache staged` report nothing, so they leave all to the next mount. */
+    if (!d->reports_losses)
+        return 0;
+    zc_stage_discard_rejected(d->stage);
+    /* These fragments would not have failed `zcache run` either, had they stayed. */
+    if (d->supervisor && zc_stage_report_inherited_fragments(d->stage, &earlier) < 0)
+        zc_warn("an earlier mount was interrupted, and %s", earlier.text);
+    return zc_stage_report_losses(d->stage, NULL, err);
+}
+
 int zc_daemon_report_losses(struct zc_daemon *d, const struct zc_daemon_source *source, int r,
                             struct zc_error *err)
 {
     struct zc_error losses = {0}, earlier = *err;
     if (!d->stage)
         return r;
-    if (!source && !d->cfg->resume.staging_dir) /* `zcache staged retry` discards no file */
-        zc_stage_discard_rejected(d->stage);
-    if (zc_stage_report_losses(d->stage, source ? source->identity : NULL, &losses) == 0)
+    if ((source ? staged_report_removal(d, source, &losses) : staged_report_unmount(d, &losses)) ==
+        0)
         return r;
     if (r < 0)
         return zc_error_set(err, r, "%s. Also, %s", earlier.text, losses.text);
@@ -195,6 +243,6 @@ json_t *zc_daemon_staged(struct zc_daemon *d, const struct zc_ctl_body *req, str
     json_t *reply = json_pack("{s:O s:O* s:o*}", "files", list, "replaced", replaced,
                               "saving_attributes", d->saving_attrs ? json_true() : NULL);
     if (reply && d->stage)
-        zc_stage_each_loss(d->stage, staged_add_loss, reply);
+        zc_stage_each_loss(d->stage, zc_staged_add_loss, reply);
     return reply;
 }

@@ -15,6 +15,7 @@
 #include "base/digest.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "daemon/staging/staged.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -247,17 +248,30 @@ static int staging_stop_at_file(void *user, const struct zc_staged_info *file)
     return !file->superseded;
 }
 
-/* Returns true if the directory has files or renames that this mount point has left. Those of an
+static bool staging_has_files(const char *dir)
+{
+    return zc_stage_inspect(dir, staging_stop_at_file, NULL) > 0 ||
+           zc_stage_inspect_moves(dir, staging_stop_at_file, NULL) > 0;
+}
+
+static bool staging_has_losses(const char *dir)
+{
+    json_auto_t *losses = json_object();
+    zc_stage_inspect_losses(dir, zc_staged_add_loss, losses);
+    return json_object_size(losses) > 0;
+}
+
+typedef bool staging_test(const char *dir);
+
+/* Returns true if this mount point has left the contents that `has` finds in the directory. Those of an
  * unknown mount point may need other credentials or options. */
-static bool staging_is_own(const struct zc_daemon *d, const char *dir)
+static bool staging_is_own(const struct zc_daemon *d, const char *dir, staging_test *has)
 {
     struct stat st;
     if (lstat(dir, &st) < 0 || !S_ISDIR(st.st_mode) || st.st_uid != geteuid())
         return false;
     zc_autofree char *mountpoint = zc_staging_mountpoint(dir);
-    return mountpoint && strcmp(mountpoint, d->cfg->mountpoint) == 0 &&
-           (zc_stage_inspect(dir, staging_stop_at_file, NULL) > 0 ||
-            zc_stage_inspect_moves(dir, staging_stop_at_file, NULL) > 0);
+    return mountpoint && strcmp(mountpoint, d->cfg->mountpoint) == 0 && has(dir);
 }
 
 /* Gives `from` the name `to`. If `to` has contents, these get the name `from`. */
@@ -271,12 +285,12 @@ static int staging_exchange(const char *from, const char *to)
 }
 
 /* Takes the staging directory of an unused instance, if this mount point has left it. */
-static bool staging_take(const struct zc_daemon *d, const char *instance)
+static bool staging_take(const struct zc_daemon *d, const char *instance, staging_test *has)
 {
     zc_autostaging struct zc_staging_lock lock = {0};
     zc_autofree char *dir = zc_text_format("%s" ZC_STAGING_SUFFIX, instance);
-    if (!dir || zc_instance_has_writer(instance) || !staging_is_own(d, dir) ||
-        zc_staging_lock(dir, &lock) < 0 || !staging_is_own(d, dir))
+    if (!dir || zc_instance_has_writer(instance) || !staging_is_own(d, dir, has) ||
+        zc_staging_lock(dir, &lock) < 0 || !staging_is_own(d, dir, has))
         return false;
     int r = staging_exchange(dir, d->staging_dir);
     if (r < 0)
@@ -286,15 +300,17 @@ static bool staging_take(const struct zc_daemon *d, const char *instance)
     return r == 0;
 }
 
-static void staging_choose(const struct zc_daemon *d, const char *own)
+/* Returns true if the mount's staging directory has such contents, if need be from another instance. */
+static bool staging_choose(const struct zc_daemon *d, const char *own, staging_test *has)
 {
-    if (staging_is_own(d, d->staging_dir))
-        return;
+    if (staging_is_own(d, d->staging_dir, has))
+        return true;
     for (int number = 1; number <= ZC_INSTANCES; number++) {
         zc_autofree char *instance = zc_instance_sibling(own, number);
-        if (instance && strcmp(instance, own) != 0 && staging_take(d, instance))
-            return;
+        if (instance && strcmp(instance, own) != 0 && staging_take(d, instance, has))
+            return true;
     }
+    return false;
 }
 
 /* Like staging_lock_directory, but waits for another new mount, which holds the lock briefly. */
@@ -319,7 +335,8 @@ int zc_staging_prepare(struct zc_daemon *d, struct zc_error *err)
                                 "a 'zcache staged' command is using %s: mount again when it has "
                                 "finished",
                                 d->staging_dir);
-        staging_choose(d, instance);
+        if (!staging_choose(d, instance, staging_has_files))
+            staging_choose(d, instance, staging_has_losses);
     }
     mkdir(d->staging_dir, 0700); /* after a failure, the first write tries again and reports it */
     return 0;

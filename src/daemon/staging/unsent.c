@@ -17,6 +17,7 @@ static void unsent_dir_free(struct zc_unsent_dir *dir)
     free(dir->mountpoint);
     json_decref(dir->files);
     json_decref(dir->renames);
+    json_decref(dir->losses);
 }
 
 void zc_unsent_free(struct zc_unsent *all)
@@ -107,14 +108,17 @@ static int unsent_load(const char *path, struct zc_unsent_dir *dir)
                                   .owner = st.st_uid,
                                   .in_use = unsent_is_in_use(path),
                                   .files = json_array(),
-                                  .renames = json_array()};
-    if (!dir->path || !dir->files || !dir->renames)
+                                  .renames = json_array(),
+                                  .losses = json_object()};
+    if (!dir->path || !dir->files || !dir->renames || !dir->losses)
         return -ENOMEM;
     int r = zc_stage_inspect(path, unsent_add_file, dir);
     if (r == 0)
         r = zc_unsent_classify(dir->files);
     if (r == 0)
         r = zc_stage_inspect_moves(path, unsent_add_rename, dir);
+    if (r == 0 && !dir->in_use) /* a running daemon's journal includes changes that are not lost */
+        r = zc_stage_inspect_losses(path, zc_staged_add_loss, dir->losses);
     return r < 0 ? r : zc_stage_count_unreadable(path, &dir->unreadable);
 }
 
@@ -127,7 +131,7 @@ int zc_unsent_read(const char *path, struct zc_unsent *all, struct zc_error *err
     struct zc_unsent_dir dir = {0};
     int r = unsent_load(path, &dir);
     bool listed = r == 0 && (dir.in_use || dir.unreadable || json_array_size(dir.files) ||
-                             json_array_size(dir.renames));
+                             json_array_size(dir.renames) || json_object_size(dir.losses));
     if (listed && !zc_resize(all->dirs, all->n + 1))
         r = -ENOMEM;
     if (listed && r == 0)

@@ -55,6 +55,7 @@ struct zc_unsent_dir {
     size_t unreadable;  /* recovery records that are damaged, or from a later release */
     json_t *files;      /* as the control socket lists them */
     json_t *renames;    /* unfinished directory renames, with "id", "source", "path" and "to" */
+    json_t *losses; /* has "lost_writes" and "undone_deletions", unless they are empty or in use */
 };
 
 struct zc_unsent {
@@ -67,7 +68,7 @@ void zc_unsent_free(struct zc_unsent *all);
 /* Returns true if the path has the name of a staging directory. */
 bool zc_unsent_is_dir(const char *path);
 /* Adds one staging directory to `all`, unless it is listed already, or is neither in use nor has
- * records. Returns 0, or a negative errno with a message. */
+ * records or lost changes. Returns 0, or a negative errno with a message. */
 int zc_unsent_read(const char *dir, struct zc_unsent *all, struct zc_error *err);
 /* Adds the staging directories of a cache directory that belong to the user `owner`. It continues
  * after a failure, and returns the last error. */
@@ -84,8 +85,8 @@ struct zc_unsent_tally {
     size_t lost_writes;
     bool incomplete; /* there may be staged files that could not be listed */
 };
-/* These add a JSON list of files, or all contents of a directory, and return the number added. `to`
- * may be NULL. */
+/* These add a JSON list of files, or all contents of a directory, and return the number of files and
+ * renames added. `to` may be NULL. */
 size_t zc_unsent_count_files(const json_t *files, struct zc_unsent_tally *to);
 size_t zc_unsent_count(const struct zc_unsent_dir *dir, struct zc_unsent_tally *to);
 /* Returns 0 if the store has all files, or -EIO with a message. That names the command which lists
@@ -108,7 +109,8 @@ struct zc_unsent_request {
  * files with the given IDs, oldest first. Without IDs, it treats all uploadable files as confirmed.
  * Returns 0, or a negative errno with a message if nothing was attempted. */
 int zc_unsent_upload(const struct zc_unsent_request *req, struct zc_error *err);
-/* Discards the files with the given IDs, without a request to a store. Returns the same. */
+/* Discards the files or lost changes with the given IDs, without a request to a store. Returns
+ * the same. */
 int zc_unsent_drop(const struct zc_unsent_request *req, struct zc_error *err);
 
 #endif

@@ -394,11 +394,37 @@ int zc_unsent_upload(const struct zc_unsent_request *req, struct zc_error *err)
     return 0;
 }
 
+/* `dropped` maps each ID of the request to whether it was a lost change. */
+static bool drop_selects_loss(void *dropped, const char *id)
+{
+    return json_object_get(dropped, id) && json_object_set_new(dropped, id, json_true()) == 0;
+}
+
+/* Gives up the request's lost changes. Returns the number of its other IDs, or negative errno. */
+static int drop_losses(const struct zc_unsent_request *req, json_t *dropped, struct zc_error *err)
+{
+    int others = 0;
+    for (char *const *id = req->ids; *id; id++)
+        json_object_set_new(dropped, *id, json_false());
+    int r = zc_stage_drop_losses(req->dir, drop_selects_loss, dropped);
+    if (r < 0)
+        return zc_error_set(err, r, "cannot update the lost changes in %s: %s", req->dir,
+                            strerror(-r));
+    for (char *const *id = req->ids; *id; id++)
+        others += !json_is_true(json_object_get(dropped, *id));
+    if (others == 0)
+        rmdir(req->dir); /* succeeds only if it is empty */
+    return others;
+}
+
 int zc_unsent_drop(const struct zc_unsent_request *req, struct zc_error *err)
 {
     zc_autostaging struct zc_staging_lock lock = {0};
     int r = request_lock(req->dir, &lock, err);
-    if (r < 0)
+    json_auto_t *dropped = json_object();
+    if (r == 0)
+        r = drop_losses(req, dropped, err);
+    if (r <= 0)
         return r;
     __attribute__((cleanup(upload_daemon_stop))) struct upload_daemon u = {0};
     r = upload_daemon_configure(&u, req, NULL, err);
@@ -406,7 +432,8 @@ int zc_unsent_drop(const struct zc_unsent_request *req, struct zc_error *err)
         r = zc_embedded_start(&u.config, &u.embedded, err);
     for (char *const *id = req->ids; *id && r == 0; id++) {
         struct zc_error why = {0};
-        if (zc_daemon_staged_drop(u.embedded.daemon, *id, &why) < 0)
+        if (!json_is_true(json_object_get(dropped, *id)) &&
+            zc_daemon_staged_drop(u.embedded.daemon, *id, &why) < 0)
             req->failed(req->user, why.text);
     }
     return r;

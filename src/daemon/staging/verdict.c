@@ -24,6 +24,7 @@ size_t zc_unsent_count(const struct zc_unsent_dir *dir, struct zc_unsent_tally *
     if (to) {
         to->unreadable += dir->unreadable;
         to->renames += json_array_size(dir->renames);
+        to->lost_writes += json_array_size(json_object_get(dir->losses, "lost_writes"));
     }
     return zc_unsent_count_files(dir->files, to) + dir->unreadable + json_array_size(dir->renames);
 }
@@ -49,7 +50,8 @@ int zc_unsent_verdict(const struct zc_unsent_tally *tally, const char *cache_dir
     if (tally->renames)
         return zc_error_set(err, -EIO, "the rename of a directory is unfinished");
     if (tally->lost_writes)
-        return zc_error_set(err, -EIO, "the store lacks writes that have failed");
+        return zc_error_set(err, -EIO,
+                            "the store lacks writes that have failed or were interrupted");
     if (tally->incomplete)
         return zc_error_set(err, -EIO, "the store may lack staged files that cannot be listed");
     return 0;

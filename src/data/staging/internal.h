@@ -1,27 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The stage, and the declarations that all parts of the staging module share. This directory has the
- * stage's life cycle, the creation of files, the commands of `zcache staged` and the record of lost
- * changes. The parts are:
+ * stage's life cycle, the creation of files and the commands of `zcache staged`. The parts are:
  *
  *     policy/     decisions without requests: which changes are published, and in which order
  *     content/    the bytes: writes, cache space, non-resident spans, and promotion to the cache
  *     commit/     seals, and the state machine that uploads them
  *     ordering/   the order among saves, renames and deletions
  *     recovery/   the state that outlives a daemon: recovery records and handovers
+ *     losses/     the record of lost changes, and its journal
  *
  * Each part owns some members of a staged file (file.h). docs/design/write-path.md has the design.
  *
- * Lock order: zc_staged.content.lock, zc_staged.record.lock, zc_stage.lock, zc_staged.lock. None is
- * held across a request or a callback, and the last two not across a read or write.
- * "Under the lock" means that the caller holds zc_staged.lock.
+ * Lock order: zc_staged.content.lock, zc_staged.record.lock, loss_journal.lock, zc_stage.lock,
+ * zc_staged.lock. None is held across a request or a callback, and the last two not across a
+ * read or write. "Under the lock" means that the caller holds zc_staged.lock.
  */
 #ifndef ZC_STAGE_INTERNAL_H
 #define ZC_STAGE_INTERNAL_H
 
 #include "base/worker.h"
 #include "data/staging/file.h"
-#include "data/staging/losses.h"
+#include "data/staging/losses/losses.h"
 #include "data/staging/policy/creations.h"
 #include "data/staging/policy/history.h"
 #include "data/staging/policy/series.h"

@@ -84,7 +84,7 @@ void zc_staged_unref(struct zc_staged *f)
     turn_unref(f->overwrite.turn);
     if (f->overwrite.previous)
         zc_staged_unref(f->overwrite.previous);
-    pthread_mutex_destroy(&f->record.lock);
+    record_free(&f->record);
     pthread_mutex_destroy(&f->lock);
     free(f->identity);
     free(f->credentials);

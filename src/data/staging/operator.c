@@ -217,7 +217,7 @@ int zc_stage_drop(struct zc_stage *s, const char *id)
     autofiles all = files_get(s);
     struct zc_staged *f = stage_find(&all, id);
     if (!f)
-        return losses_drop(&s->losses, id);
+        return losses_drop(s, id);
     pthread_mutex_lock(&f->lock);
     int r = f->writers || f->commit.pause ? -EBUSY : file_is_unsent(f) ? 0 : -ENOENT;
     if (r == 0)

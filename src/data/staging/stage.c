@@ -164,9 +164,14 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     if (r == 0 && access(s->dir, F_OK) == 0) {
         zc_worker_pause(&s->worker, true);
         r = stage_directory(s);
-        r = r < 0 || cfg->inherits ? ZC_MIN(r, 0) : recover_scan(s);
+        if (r >= 0)
+            r = journal_load(s);
+        if (r == 0 && !cfg->inherits)
+            r = recover_scan(s);
         zc_worker_pause(&s->worker, false);
     }
+    if (r == 0 && !cfg->inherits)
+        journal_start(s);
     if (r < 0) {
         zc_stage_free(s);
         return r;
@@ -234,6 +239,20 @@ static void drain_open_files(struct zc_stage *s)
         stage_decide(all.at[i], EVENT_UNMOUNT);
 }
 
+/* Writes the records for which the disk had no space. A file that still has none is a lost change. */
+static void drain_missing_records(struct zc_stage *s)
+{
+    autofiles all = files_get(s);
+    for (size_t i = 0; i < all.n; i++) {
+        struct zc_staged *f = all.at[i];
+        pthread_mutex_lock(&f->record.lock);
+        bool missing = !stagedir_has(s->dirfd, f->id, "rec");
+        pthread_mutex_unlock(&f->record.lock);
+        if (missing)
+            file_record(f, false);
+    }
+}
+
 void zc_stage_drain(struct zc_stage *s)
 {
     atomic_store(&s->draining, true);
@@ -244,6 +263,7 @@ void zc_stage_drain(struct zc_stage *s)
     finish_wait(s, NULL);
     zc_worker_end(&s->fragments.worker); /* its requests must not outlast the cluster */
     fragments_check_now(s, NULL);
+    drain_missing_records(s);
     losses_settle(s, NULL);
 }
 
@@ -334,7 +354,7 @@ static void leave_give_up(const struct files *all, struct zc_stage_source *src)
         bool discards = f->source == src && file_is_unsent(f) && file_needs_record(f) &&
                         leave_is_rejected_empty_file(f);
         if (discards) {
-            zc_stage_note_loss(f->stage, src, f->path, ZC_LOSS_EMPTY_FILE);
+            losses_note(f->stage, src, f->path, ZC_LOSS_EMPTY_FILE);
             file_quarantine(f);
         }
         pthread_mutex_unlock(&f->lock);
@@ -467,7 +487,7 @@ void zc_stage_free(struct zc_stage *s)
     recover_free(s);
     stage_history_free(&s->history);
     creations_free(&s->creations);
-    losses_free(&s->losses);
+    losses_free(s);
     free(s->sources);
     free(s->uploaded.ids);
     if (s->dirfd >= 0) {
@@ -506,7 +526,8 @@ void zc_stage_get_stats(struct zc_stage *s, struct zc_stage_stats *out)
     zc_stats_add(&zc_stage_stat_table, &s->stats, out);
     zc_stat_count(&out->undone_deletions, zc_stage_count_losses(s, ZC_LOSS_DELETION));
     zc_stat_count(&out->lost_writes, zc_stage_count_losses(s, ZC_LOSS_WRITE) +
-                                         zc_stage_count_losses(s, ZC_LOSS_MAPPING));
+                                         zc_stage_count_losses(s, ZC_LOSS_MAPPING) +
+                                         zc_stage_count_losses(s, ZC_LOSS_FRAGMENT));
     pthread_mutex_lock(&s->lock);
     zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);

@@ -501,9 +501,14 @@ enum zc_loss_kind {
     ZC_LOSS_MAPPING,    /* the same for a shared mapping of a file that could not be staged */
     ZC_LOSS_DELETION,   /* the store keeps a file whose unlink or rename has succeeded */
     ZC_LOSS_EMPTY_FILE, /* the store has rejected an empty file, which is discarded */
+    ZC_LOSS_FRAGMENT,   /* zcache has deleted an unsent file, which nothing has superseded */
+    /* These are lost only if the daemon ends first. They then become one of the kinds above. */
+    ZC_LOSS_DEFERRED,   /* an unlink has succeeded, and its deletion is still to come */
+    ZC_LOSS_UNRECORDED, /* an unsent file has no recovery record, because the disk has refused it */
     ZC_LOSS_KINDS
 };
-/* Records and logs a lost change other than a deletion. */
+/* Records and logs a lost write or mapping. This and the following changes of the record may wait for
+ * the disk, and survive a crash once they have returned. */
 void zc_stage_note_loss(struct zc_stage *s, struct zc_stage_source *src, const char *path,
                         enum zc_loss_kind kind);
 /* Records lost mappings that the previous daemon has handed over only as a count. */
@@ -513,17 +518,21 @@ void zc_stage_note_unnamed_losses(struct zc_stage *s, uint64_t count);
 void zc_stage_note_leftover(struct zc_stage *s, const struct zc_stage_source *src,
                             const char *path);
 /* Records that the store keeps the version in `attr` at a path that an application has unlinked or
- * renamed. In this and the next three functions, `s` may be NULL. */
+ * renamed. In this and the next four functions, `s` may be NULL. */
 void zc_stage_note_undone(struct zc_stage *s, struct zc_stage_source *src, const char *path,
                           const struct zc_attr *attr);
+/* Records ZC_LOSS_DEFERRED for the version in `attr`, before its unlink succeeds. */
+void zc_stage_note_deferred(struct zc_stage *s, struct zc_stage_source *src, const char *path,
+                            const struct zc_attr *attr);
 /* Ends a path's entry. With ZC_LOSS_DELETION, the store must have deleted or replaced the object.
- * ZC_LOSS_WRITE stands for all other kinds, and needs only an application's deletion or save. */
+ * ZC_LOSS_WRITE includes mappings and empty files, and needs only a deletion or save by an application. */
 void zc_stage_end_loss(struct zc_stage *s, const struct zc_stage_source *src, const char *path,
                        enum zc_loss_kind kind);
 /* Notes that the store has removed a directory. */
 void zc_stage_end_losses_below(struct zc_stage *s, const struct zc_stage_source *src,
                                const char *dir);
-/* Notes a rename, which the lost writes of a file and all lost changes in a directory follow. */
+/* Notes a rename, which the lost writes of a file, and the lost writes and deletions in a directory,
+ * follow. */
 void zc_stage_move_losses(struct zc_stage *s, const struct zc_stage_source *src, const char *from,
                           const char *to);
 size_t zc_stage_count_losses(struct zc_stage *s, enum zc_loss_kind kind);
@@ -531,9 +540,22 @@ size_t zc_stage_count_losses(struct zc_stage *s, enum zc_loss_kind kind);
 typedef void zc_stage_loss_fn(void *user, const char *id, const char *identity, const char *path,
                               enum zc_loss_kind kind);
 void zc_stage_each_loss(struct zc_stage *s, zc_stage_loss_fn *fn, void *user);
-/* Reports and forgets the lost changes of a detached source, or if `identity` is NULL, those of a
- * drained stage. Returns 0 if there are none, and otherwise -EIO with a message. */
-int zc_stage_report_losses(struct zc_stage *s, const char *identity, struct zc_error *err);
+/* Like zc_stage_each_loss, for the lost changes that the next mount finds in a staging directory. It
+ * works without a mount. Returns 0 or negative errno. */
+int zc_stage_inspect_losses(const char *dir, zc_stage_loss_fn *fn, void *user);
+/* Gives up the lost changes whose IDs are selected, in a staging directory that no stage uses. Returns 0
+ * or negative errno. */
+int zc_stage_drop_losses(const char *dir, bool (*selects)(void *user, const char *id), void *user);
+/* Reports and forgets the lost changes of a detached source, of which only the identity and credentials
+ * are used, or if `src` is NULL, those of a drained stage. Returns 0 if there are none, and otherwise
+ * -EIO with a message. Changes that are not reported stay in the staging directory. */
+int zc_stage_report_losses(struct zc_stage *s, const struct zc_stage_source *src,
+                           struct zc_error *err);
+/* Likewise, for only the deleted fragments that earlier mounts had written. */
+int zc_stage_report_inherited_fragments(struct zc_stage *s, struct zc_error *err);
+/* Notes that another daemon has taken over the mount. It may be of a release that has no journal, and
+ * would never remove this one's entries from the staging directory. */
+void zc_stage_note_successor(struct zc_stage *s);
 
 /* ------------------------------------------------------------------ crash recovery */
 
@@ -542,9 +564,9 @@ int zc_stage_report_losses(struct zc_stage *s, const char *identity, struct zc_e
  * -ECANCELED if an unmount ends the wait. It ignores a removal that a writer blocks. */
 int zc_stage_await_removals(struct zc_stage *s, const struct zc_stage_source *src);
 
-/* Recovers the files that earlier mounts left for a source. Call it before the source is used.
- * Confirmed files get their names back through `enter` and are uploaded, unless the store has
- * another writer's version or a power failure may have damaged them. All other files are
+/* Recovers the files and lost changes that earlier mounts left for a source. Call it before the source
+ * is used. Confirmed files get their names back through `enter` and are uploaded, unless the store
+ * has another writer's version or a power failure may have damaged them. All other files are
  * quarantined. Returns the number of files. */
 typedef void zc_staged_enter_fn(void *user, struct zc_staged *f, const char *path);
 int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_enter_fn *enter,
@@ -579,7 +601,7 @@ unsigned zc_stage_abandoned_moves(const struct zc_stage *s);
     S(superseded, GAUGE, COUNT, "incomplete files that later changes have made obsolete")          \
     S(superseded_bytes, GAUGE, BYTES, "the size of these files")                                   \
     S(undone_deletions, GAUGE, COUNT, "files that applications deleted, but the store still has")  \
-    S(lost_writes, GAUGE, COUNT, "files that lack a refused write, and are not staged")            \
+    S(lost_writes, GAUGE, COUNT, "files that lack a write or a save, and are not staged")          \
     S(leftovers, ERRORS, COUNT, "objects that zcache could not delete after its own upload")       \
     S(fragments_dropped, ERRORS, COUNT, "incomplete files deleted to make space for a write")      \
     S(commits, COUNTER, COUNT, "files that the store took")                                        \

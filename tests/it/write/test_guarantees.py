@@ -58,6 +58,8 @@ def test_fragments_are_reported_and_make_way_for_a_save(zc, bucket):
     Path(m, "next").write_bytes(bytes(10 * MIB))
     assert m.status()["stage"]["fragments_dropped"] == 1
     assert bucket.get("old") == b"old"
+    zc.fails("umount", m, words="does not have 1 file whose staged data .* 'old'", status=1)
+    m.ended()
 
 
 def test_documents_are_not_taken_for_logs(bucket):

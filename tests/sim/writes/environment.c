@@ -101,6 +101,12 @@ static bool event_eviction_on_full_disk(void)
     return evict(true);
 }
 
+static bool event_fragment_deletion(void)
+{
+    job.disturbed = true;
+    return machine_delete_fragments();
+}
+
 static bool lose_power(enum ending ending)
 {
     job.disturbed = true;
@@ -141,6 +147,7 @@ const struct event environment_events[] = {
     {'N', "the store begins or ceases to reject uploads", event_rejection, true},
     {'E', "another file needs space", event_eviction, true},
     {'F', "another file needs space, and the disk is full", event_eviction_on_full_disk, true},
+    {'D', "the fragments are deleted for space", event_fragment_deletion, true},
     {'V', "the daemon crashes in the next eviction", event_crash_at_hole, true},
     {'Z', "power loss", event_power_loss, true},
     {'Y', "power loss that spares the metadata", event_data_loss, true},

@@ -7,6 +7,7 @@
 #include "base/hex.h"
 #include "base/log.h"
 #include "data/staging/internal.h"
+#include "data/staging/losses/format.h"
 #include "fs/vfs/internal.h"
 
 #include <errno.h>
@@ -109,7 +110,8 @@ int __wrap_fsync(int fd)
 int __wrap_fallocate64(int fd, int mode, off64_t off, off64_t len)
 {
     int r = __real_fallocate64(fd, mode, off, len);
-    if (simulated && machine.crashes_at_hole && store_fault != FAULT_DISCONNECTED)
+    if (simulated && mode & FALLOC_FL_PUNCH_HOLE && machine.crashes_at_hole &&
+        store_fault != FAULT_DISCONNECTED)
         machine_crash(END_CRASH);
     return r;
 }
@@ -138,7 +140,7 @@ ssize_t __wrap_pwrite64(int fd, const void *p, size_t n, off64_t off)
 
 bool __wrap_zc_worker_post(struct zc_worker *w, struct zc_job *job, int64_t at_ns)
 {
-    if (strcmp(w->name, "zc-stage") != 0)
+    if (strcmp(w->name, "zc-stage") != 0 && strcmp(w->name, "zc-fragments") != 0)
         return __real_zc_worker_post(w, job, at_ns);
     if (worker_stopped)
         return false;
@@ -307,6 +309,17 @@ void machine_demand_space(void)
     machine.space_limit = limit;
 }
 
+bool machine_delete_fragments(void)
+{
+    autofiles all = files_get(machine.stage);
+    bool any = false;
+    alarms_remember(END_HANDOVER);
+    for (size_t i = 0; i < all.n; i++)
+        any |= file_discard_on(all.at[i], EVENT_NO_SPACE);
+    alarms_compare();
+    return any;
+}
+
 void machine_retry_uploads(void)
 {
     REQUIRE(zc_stage_drain_source(machine.stage, &source->stage) == 0);
@@ -314,6 +327,7 @@ void machine_retry_uploads(void)
 
 void machine_crash(enum ending ending)
 {
+    alarms_remember(ending);
     crash_image = disk_image(staging_dir, ending);
     machine.crashes_at_hole = false;
     store_fault = FAULT_DISCONNECTED;
@@ -346,6 +360,7 @@ void machine_hand_over(void)
     enum store_fault fault = store_fault;
     if (fault == FAULT_DISCONNECTED)
         return;
+    alarms_remember(END_HANDOVER);
     if (tracing)
         trace_handover_state();
     REQUIRE(zc_state_save(&state) == 0);
@@ -364,12 +379,15 @@ void machine_hand_over(void)
     daemon_start(dir, &state);
     REQUIRE(state.err == 0);
     zc_state_end(&state);
+    alarms_compare();
     store_fault = fault;
     zc_stage_unquiesce(machine.stage);
 }
 
 static int check_recovered(void *user, const char *id, const char *suffix)
 {
+    if (strcmp(suffix, JOURNAL_SUFFIX) == 0)
+        return 0;
     zc_list_each (const struct zc_staged, f, &machine.stage->files, link) {
         if (strcmp(f->id, id) == 0)
             return 0;
@@ -383,6 +401,7 @@ void machine_restart(void)
     daemon_stop();
     daemon_start(crash_image, NULL);
     stagedir_each(machine.stage->dirfd, check_recovered, NULL);
+    alarms_compare();
 }
 
 void machine_prepare(const struct scenario *scenario)

@@ -61,7 +61,10 @@ static const char *const rare_sequences[] = {
     /* The operation of a released caller meets a successor, a deletion or the next daemon. */
     "siS", "sgS", "scmS", "mS", "mR", "nS", "scnS", "OsiASO", "siSC", "siSH", "sid", "scm1C",
     /* A confirmed save meets a power loss, a rejection or a handover. */
-    "scZ", "scY", "Nscd", "sHk", "sfwHk", "sxHc"};
+    "scZ", "scY", "Nscd", "sHk", "sfwHk", "sxHc",
+    /* A lost write or a deleted fragment meets the next daemon, before or after its end. */
+    "spD", "spDC", "spDH", "spDZ", "spDHC", "spDscC", "spC", "oxcC", "oxcTZ", "oxcHC", "oxcscC",
+    "oxcTscTZ", "oxcCscC", "oxcrC"};
 
 bool tracing;
 static unsigned scenario_number;

@@ -123,6 +123,7 @@ static void job_finish(void)
     }
     zc_stage_each(machine.stage, drop_staged, &listed);
     event_all_responses();
+    alarms_give_up();
     size_t stored = seal_find(store_get(job.name));
     if (job.ambiguous)
         stored = ZC_MAX(stored, seal_find(store_get(job.next_name)));

@@ -7,6 +7,7 @@
  *     disk.c         what remains of the staging directory when the daemon ends
  *     machine.c      the daemon, and the clock, worker, disk and /proc that the linker substitutes
  *     model.c        the model against which the invariants are checked
+ *     alarms.c       the checks of the staged files and lost changes that fail an unmount
  *     calls.c        the job's system calls
  *     job.c          the events of the job
  *     released.c     kills inside calls, and the successor on another machine
@@ -87,6 +88,14 @@ void disk_date_record(int dir, const char *id, bool synced);
 /* Returns a new staging directory, for ct_rmdir. */
 char *disk_image(const char *staging_dir, enum ending ending);
 
+/* alarms.c */
+/* Notes the reasons to fail an unmount, before the daemon ends in this way or deletes fragments. */
+void alarms_remember(enum ending next);
+/* Checks that they still exist. */
+void alarms_compare(void);
+/* Drops all lost changes. */
+void alarms_give_up(void);
+
 /* machine.c */
 struct machine {
     struct zc_stage *stage;
@@ -111,6 +120,8 @@ void machine_hand_over(void);
 void machine_restart(void);
 /* Lets a new file ask for space in a full cache, without waiting for it. */
 void machine_demand_space(void);
+/* Deletes the fragments as a full cache would if they were larger. Returns false if there are none. */
+bool machine_delete_fragments(void);
 /* Uploads all sealed files, as an unmount does. */
 void machine_retry_uploads(void);
 /* Advances the clock, and runs the jobs that are due. */

@@ -197,6 +197,7 @@ static int store_do(struct st_store *s, struct zc_req *req, char text[40])
     switch (req->op) {
     case ZC_OP_GET:
         return store_get(s, req);
+    case ZC_OP_LOOK:
     case ZC_OP_STAT:
         r = st_size(s, req->path) < 0 ? -ENOENT : 0;
         req->result.appended = s->appended;
@@ -222,8 +223,8 @@ static int store_do(struct st_store *s, struct zc_req *req, char text[40])
     default:
         return -ENOTSUP;
     }
-    if (r == 0 && (req->op == ZC_OP_STAT || req->op == ZC_OP_PUT || req->op == ZC_OP_APPEND ||
-                   req->op == ZC_OP_FINISH)) {
+    if (r == 0 && (req->op == ZC_OP_LOOK || req->op == ZC_OP_STAT || req->op == ZC_OP_PUT ||
+                   req->op == ZC_OP_APPEND || req->op == ZC_OP_FINISH)) {
         store_path(s, "file-", req->path, path);
         store_attr(path, &req->result.attr, text);
     }

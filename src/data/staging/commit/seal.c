@@ -41,7 +41,7 @@ static void seal_note_loss(struct zc_staged *f, enum publication_event event, en
     /* A new temporary file vanishes, so its rename reports the loss, and no unlink could end the entry. */
     bool vanishes = verdict == VERDICT_QUARANTINE && !f->precondition.base.exists;
     if (!vanishes || !zc_staged_is_temporary(f->path))
-        zc_stage_note_loss(f->stage, f->source, f->path, ZC_LOSS_WRITE);
+        losses_note(f->stage, f->source, f->path, ZC_LOSS_WRITE);
 }
 
 enum verdict seal_decide(struct zc_staged *f, enum publication_event event)

@@ -202,6 +202,7 @@ static void commit_unname(struct zc_staged *f)
 
 static void commit_do(struct zc_staged *f, struct todo *todo)
 {
+    journal_flush(f->stage); /* lost changes that have begun or ended under the file's lock */
     overwrite_discard(todo->obsolete);
     file_return(todo->released);
     if (todo->record)
@@ -274,15 +275,16 @@ bool file_discard_on(struct zc_staged *f, enum publication_event event)
 {
     pthread_mutex_lock(&f->lock);
     bool discards = f->state < STAGED_CACHED && file_verdict(f, event) == VERDICT_DISCARD;
-    /* Unlike a killed writer, one that has missed an error may end with status 0. */
-    if (discards && event == EVENT_NO_SPACE && working_lacks_write(f) && f->source &&
-        !file_is_superseded_fragment(f))
-        zc_stage_note_loss(f->stage, f->source, f->path, ZC_LOSS_WRITE);
+    bool loses = discards && event == EVENT_NO_SPACE;
+    if (loses)
+        losses_note_file(f, f->source, ZC_LOSS_FRAGMENT);
     if (discards)
         file_transition(f, TRANSITION_DISCARD);
     pthread_mutex_unlock(&f->lock);
     if (!discards)
         return false;
+    if (loses) /* before the file's record, which shows the same, is removed */
+        journal_sync(f->stage);
     overwrite_discard(overwrite_detach_previous(f)); /* first, or a crash would bring it back */
     file_record(f, false);
     stagedir_remove(f->stage->dirfd, f->id, "data");

@@ -15,7 +15,9 @@
 
 void zc_stage_unquiesce(struct zc_stage *s)
 {
+    journal_start(s);
     atomic_store(&s->frozen, false);
+    losses_schedule_check(s, 0);
     atomic_store(&s->parts_held, false);
     autofiles all = files_get(s);
     for (size_t i = 0; i < all.n; i++)
@@ -186,6 +188,8 @@ static struct zc_staged *file_load(struct zc_stage *s, struct zc_state *st)
     f->source = source < s->sources_n ? s->sources[source] : NULL;
     file_values(st, f);
     file_load_finished(f);
+    if (f->record.exists && !stagedir_has(s->dirfd, f->id, "rec")) /* the disk was full */
+        record_mark_outdated(f);
     if (file_load_credentials(f) == -ENOMEM)
         zc_state_fail(st, -ENOMEM);
     if (!f->source && source != UINT32_MAX && f->state == STAGED_LIVE)

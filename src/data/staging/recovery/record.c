@@ -28,17 +28,22 @@ void stage_record_free(struct stage_record *r)
 
 /* ------------------------------------------------------------------ writing */
 
-static void encode_text(struct zc_buf *out, const char *key, const char *value)
+void record_add_value(struct zc_buf *out, const char *value)
 {
-    if (!value)
-        return;
-    zc_buf_addf(out, "%s ", key);
     for (const unsigned char *c = (const unsigned char *)value; *c; c++) {
         if (*c > ' ' && *c < 0x7f && *c != '%')
             zc_buf_addc(out, (char)*c);
         else
             zc_buf_addf(out, "%%%02X", *c);
     }
+}
+
+static void encode_text(struct zc_buf *out, const char *key, const char *value)
+{
+    if (!value)
+        return;
+    zc_buf_addf(out, "%s ", key);
+    record_add_value(out, value);
     zc_buf_addc(out, '\n');
 }
 
@@ -102,13 +107,11 @@ static bool field_is(const struct field *f, const char *key)
     return f->key_len == strlen(key) && memcmp(f->key, key, f->key_len) == 0;
 }
 
-static int decode_text(const struct field *f, char **out)
+int record_parse_value(const char *s, size_t n, char **out)
 {
-    const char *s = f->value;
-    size_t n = f->value_len;
-    char *text = *out ? NULL : malloc(n + 1), *to = text; /* a repeated key is an error */
+    char *text = malloc(n + 1), *to = text;
     if (!text)
-        return *out ? -EBADMSG : -ENOMEM;
+        return -ENOMEM;
     for (size_t i = 0; i < n; i++) {
         int high = -1, low = -1;
         if (s[i] != '%') {
@@ -129,6 +132,13 @@ static int decode_text(const struct field *f, char **out)
     *to = '\0';
     *out = text;
     return 0;
+}
+
+static int decode_text(const struct field *f, char **out)
+{
+    if (*out) /* a repeated key is an error */
+        return -EBADMSG;
+    return record_parse_value(f->value, f->value_len, out);
 }
 
 static int decode_number(const struct field *f, int64_t min, int64_t max, int64_t *out)
@@ -239,8 +249,7 @@ static int decode_line(struct stage_record *r, const char *line, size_t n)
     return decode_field(&f, r);
 }
 
-/* Returns true for a path that zc_backend_submit accepts: not empty, no slash at either end. */
-static bool path_is_good(const char *path)
+bool record_is_path(const char *path)
 {
     size_t n = path ? strlen(path) : 0;
     return n > 0 && path[0] != '/' && path[n - 1] != '/';
@@ -261,12 +270,12 @@ int stage_record_decode(const char *p, size_t n, struct stage_record *out)
         p = stop ? stop + 1 : end;
     }
     if (e == 0 &&
-        (!r.source || !path_is_good(r.path) || !r.upload != !r.upload_path ||
-         (r.upload && !path_is_good(r.upload_path)) || !r.away != !r.version ||
+        (!r.source || !record_is_path(r.path) || !r.upload != !r.upload_path ||
+         (r.upload && !record_is_path(r.upload_path)) || !r.away != !r.version ||
          !r.away != !r.span || (r.version && strlen(r.version) > ZC_VERSION_MAX) ||
          (r.fingerprint && strlen(r.fingerprint) > RECORD_FINGERPRINT_MAX) ||
          (r.base && strlen(r.base) > ZC_VERSION_MAX) ||
-         (r.mark && strlen(r.mark) != ZC_MARK_BYTES - 1) || (r.to && !path_is_good(r.to))))
+         (r.mark && strlen(r.mark) != ZC_MARK_BYTES - 1) || (r.to && !record_is_path(r.to))))
         e = -EBADMSG;
     r.finished = r.bounded && !r.safe;
     r.bounded = r.bounded && r.safe;

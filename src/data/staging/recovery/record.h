@@ -9,6 +9,7 @@
  *                   separate from the record, which other releases would otherwise reject
  *     DIR/ID.ord    an empty file, separate for the same reason: the upload follows earlier saves
  *     DIR/ID.kept   likewise: the upload precedes a later save of the same path
+ *     DIR/ID.lost   a journal of lost changes (losses/format.h), which other releases leave alone
  *
  * A file gets its record when close or fsync confirms it, or after a short delay, within which most
  * small files are uploaded. A record is written under a temporary name and then renamed, so it is
@@ -26,6 +27,9 @@
 
 #include "backend/backend.h"
 #include "base/buf.h"
+#include "data/staging/stage.h"
+
+#include <string.h>
 
 #define RECORD_MAX (64 * ZC_KIB)
 #define RECORD_FINGERPRINT_MAX 95
@@ -65,14 +69,30 @@ int stage_record_encode(const struct stage_record *r, struct zc_buf *out);
 /* Parses a record, which the caller frees with stage_record_free. Returns -EBADMSG if the text is
  * malformed or has unknown keys. */
 int stage_record_decode(const char *p, size_t n, struct stage_record *out);
+/* Appends a value in the encoding of records, which leaves no space or line feed in it. */
+void record_add_value(struct zc_buf *out, const char *value);
+/* Decodes such a value into a string that the caller frees. Returns 0, -EBADMSG or -ENOMEM. */
+int record_parse_value(const char *s, size_t n, char **out);
+/* Returns true for a path that zc_backend_submit accepts: not empty, no slash at either end. */
+bool record_is_path(const char *path);
+/* Returns true if `src` may complete the work that a source with this identity and these credentials
+ * has left. Other credentials might succeed where the store has refused the writer. */
+static inline bool record_belongs_to(const struct zc_stage_source *src, const char *identity,
+                                     const char *credentials)
+{
+    return strcmp(identity, src->identity) == 0 &&
+           (!credentials || !src->credentials || strcmp(credentials, src->credentials) == 0);
+}
 
 /* ------------------------------------------------------------------ the staging directory */
 
 #define STAGEDIR_NAME_BYTES (RECORD_ID + 6)
+void stagedir_name(const char *id, const char *suffix, char out[STAGEDIR_NAME_BYTES]);
+void stagedir_new_id(char id[RECORD_ID + 1]);
 void stagedir_data_name(const char *id, char out[STAGEDIR_NAME_BYTES]);
 /* Creates an empty staging file with a new ID. Returns its descriptor or negative errno. */
 int stagedir_create(int dir, char id[RECORD_ID + 1]);
-/* Returns true if the file ID.SUFFIX exists. The suffix is "data", "rec", "ord" or "kept". */
+/* Returns true if the file ID.SUFFIX exists. */
 bool stagedir_has(int dir, const char *id, const char *suffix);
 /* Opens an existing staging file. Returns its descriptor or negative errno. */
 int stagedir_open(int dir, const char *id);

@@ -96,6 +96,23 @@ static bool file_sync_seal(struct zc_staged *f, uint64_t change)
     return true;
 }
 
+/* The next mount deletes a staging file without a record, so the journal of lost changes, which has
+ * reserved space, stands in for a record that could not be written. */
+static void file_note_missing_record(struct zc_staged *f, bool missing)
+{
+    zc_assert_locked(&f->record.lock);
+    if (!missing && !f->record.missing_at)
+        return;
+    zc_autofree char *before = zc_steal_ptr(&f->record.missing_at);
+    pthread_mutex_lock(&f->lock);
+    if (missing && losses_note_file(f, NULL, ZC_LOSS_UNRECORDED))
+        f->record.missing_at = strdup(f->path);
+    if (before && !(f->record.missing_at && strcmp(before, f->record.missing_at) == 0))
+        losses_end(&f->stage->losses, f->identity, before, ZC_LOSS_UNRECORDED);
+    pthread_mutex_unlock(&f->lock);
+    journal_flush(f->stage);
+}
+
 int file_record(struct zc_staged *f, bool sync)
 {
     struct stage_record r = {0};
@@ -126,6 +143,7 @@ int file_record(struct zc_staged *f, bool sync)
     if (e < 0)
         zc_warn("%s/%s.rec cannot be written: %s; a crash would lose what was written to %s",
                 f->stage->dir, f->id, strerror(-e), r.path ? r.path : "a file");
+    file_note_missing_record(f, e < 0 && !stagedir_has(f->stage->dirfd, f->id, "rec"));
     pthread_mutex_lock(&f->lock);
     f->record.safe = e < 0 ? f->record.safe : r.safe;
     f->record.finished &= e < 0 || r.finished;

@@ -11,7 +11,7 @@
 /* The state of a file's recovery record. The file's lock covers the members, except those that `lock`
  * covers. */
 struct staged_record {
-    /* Held while the record is written. It covers `synced` and `synced_change`. */
+    /* Held while the record is written. It covers `synced`, `synced_change` and `missing_at`. */
     pthread_mutex_t lock;
     bool exists;            /* the record is on disk, or is being written */
     bool outdated;          /* the record must be rewritten or removed */
@@ -21,7 +21,14 @@ struct staged_record {
     bool bounded;           /* the record has the sealed size, because the file may be longer */
     bool finished;          /* the record on disk may say so (stage_record.finished) */
     int64_t written_ns;     /* for an inherited file: when the record was written */
+    char *missing_at;       /* the path of the file's ZC_LOSS_UNRECORDED; NULL: it has none */
 };
+
+static inline void record_free(struct staged_record *record)
+{
+    pthread_mutex_destroy(&record->lock);
+    free(record->missing_at);
+}
 
 /* Writes the file's current state to its recovery record, or removes the record if nothing is
  * unsent. With `sync`, the caller has synced the data, and the record is durable on return.

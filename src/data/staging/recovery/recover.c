@@ -27,15 +27,6 @@ struct stage_move {
     struct stage_record r;
 };
 
-/* Returns true if `src` may complete the work that a source with this identity and these credentials
- * has left. Other credentials might succeed where the store has refused the writer. */
-static bool recover_belongs_to(const struct zc_stage_source *src, const char *identity,
-                               const char *credentials)
-{
-    return strcmp(identity, src->identity) == 0 &&
-           (!credentials || !src->credentials || strcmp(credentials, src->credentials) == 0);
-}
-
 /* ------------------------------------------------------------------ directory renames */
 
 static void move_free(struct stage_move *m)
@@ -107,6 +98,7 @@ static void move_follow(struct zc_stage *s, const struct stage_record *r)
         if (hit)
             file_record(f, false);
     }
+    losses_follow_resumed_rename(s, r->source, r->path, r->to);
 }
 
 bool zc_stage_has_moves(struct zc_stage *s, const struct zc_stage_source *src)
@@ -114,7 +106,7 @@ bool zc_stage_has_moves(struct zc_stage *s, const struct zc_stage_source *src)
     bool has = false;
     pthread_mutex_lock(&s->lock);
     zc_list_each (const struct stage_move, m, &s->moves, link)
-        has = has || recover_belongs_to(src, m->r.source, m->r.credentials);
+        has = has || record_belongs_to(src, m->r.source, m->r.credentials);
     pthread_mutex_unlock(&s->lock);
     return has;
 }
@@ -125,7 +117,7 @@ void zc_stage_resume_moves(struct zc_stage *s, struct zc_stage_source *src, zc_s
     struct zc_list mine = ZC_LIST_INIT(mine);
     pthread_mutex_lock(&s->lock);
     zc_list_each_safe (struct stage_move, m, &s->moves, link) {
-        if (!recover_belongs_to(src, m->r.source, m->r.credentials))
+        if (!record_belongs_to(src, m->r.source, m->r.credentials))
             continue;
         zc_list_del(&m->link);
         zc_list_push_back(&mine, &m->link);
@@ -328,7 +320,9 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
     bool precedes = replaced && f->overwrite.kept && f->overwrite.superseded;
     enum verdict verdict = recover_decide(f, src, replaced && !precedes);
     if (verdict == VERDICT_DISCARD) {
+        losses_note_file(f, src, ZC_LOSS_FRAGMENT);
         pthread_mutex_unlock(&f->lock);
+        journal_sync(f->stage);
         zc_warn("%s/%s: the daemon stopped while this file was being written, and most of it is "
                 "lost: it was larger than the cache",
                 f->identity, f->path);
@@ -371,7 +365,7 @@ static bool recover_overlaps_removal(struct zc_stage *s, const struct zc_stage_s
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
         overlaps = f->source && atomic_load(&f->source->removal) >= step && file_is_unsent(f) &&
-                   recover_belongs_to(src, f->identity, f->credentials);
+                   record_belongs_to(src, f->identity, f->credentials);
         pthread_mutex_unlock(&f->lock);
     }
     return overlaps;
@@ -397,7 +391,7 @@ static struct files recover_select(struct zc_stage *s, const struct zc_stage_sou
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
-        bool inherits = !f->source && recover_belongs_to(src, f->identity, f->credentials);
+        bool inherits = !f->source && record_belongs_to(src, f->identity, f->credentials);
         pthread_mutex_unlock(&f->lock);
         if (inherits)
             all.at[n++] = f;
@@ -448,6 +442,7 @@ static int recover_all(struct zc_stage *s, struct zc_stage_source *src, zc_stage
 int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_enter_fn *enter,
                      void *user)
 {
+    losses_attach(s, src);
     pthread_mutex_lock(&s->recovery_lock);
     /* A removal that has begun since zc_stage_await_removals leaves its files to the next source.
      * With only some of them, a marker could be uploaded without its shards. */

@@ -17,7 +17,7 @@
 #define STAGEDIR_TRIES 100
 #define STAGEDIR_SPARE_FDS 64 /* descriptors that staging files must leave free */
 
-static void stagedir_name(const char *id, const char *suffix, char out[STAGEDIR_NAME_BYTES])
+void stagedir_name(const char *id, const char *suffix, char out[STAGEDIR_NAME_BYTES])
 {
     snprintf(out, STAGEDIR_NAME_BYTES, "%.*s.%s", RECORD_ID, id, suffix);
 }
@@ -35,14 +35,19 @@ static bool stagedir_fds_exhausted(int fd)
     return getrlimit(RLIMIT_NOFILE, &rl) == 0 && (rlim_t)fd + STAGEDIR_SPARE_FDS >= rl.rlim_cur;
 }
 
-int stagedir_create(int dir, char id[RECORD_ID + 1])
+void stagedir_new_id(char id[RECORD_ID + 1])
 {
     static _Atomic uint64_t count;
+    const uint64_t key[3] = {(uint64_t)zc_wall_ns(), (uint64_t)getpid(), count++};
+    snprintf(id, RECORD_ID + 1, "%012llx",
+             (unsigned long long)(zc_hash64(0, key, sizeof(key)) >> 16));
+}
+
+int stagedir_create(int dir, char id[RECORD_ID + 1])
+{
     char name[STAGEDIR_NAME_BYTES];
     for (int i = 0; i < STAGEDIR_TRIES; i++) {
-        const uint64_t key[3] = {(uint64_t)zc_wall_ns(), (uint64_t)getpid(), count++};
-        snprintf(id, RECORD_ID + 1, "%012llx",
-                 (unsigned long long)(zc_hash64(0, key, sizeof(key)) >> 16));
+        stagedir_new_id(id);
         stagedir_data_name(id, name);
         int fd = openat(dir, name, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
         if (fd >= 0 && stagedir_fds_exhausted(fd)) {

@@ -49,6 +49,7 @@ static void early_end(const struct edit *e, int err)
     struct vfs_dir *d = e->d;
     if (err < 0)
         zc_stage_note_undone(e->v->cfg.stage, &e->src->stage, e->path, &e->file.attr);
+    zc_stage_end_loss(e->v->cfg.stage, &e->src->stage, e->path, ZC_LOSS_DEFERRED);
     pthread_mutex_lock(&d->lock);
     struct vfs_hidden_name **link = &d->hidden;
     while (*link != &e->hidden)
@@ -165,6 +166,7 @@ static bool early_may_answer(const struct edit *e, int probe_err)
 static void early_answer(struct edit *e)
 {
     e->file.attr.mtime_ns = e->req.result.attr.mtime_ns;
+    zc_stage_note_deferred(e->v->cfg.stage, &e->src->stage, e->path, &e->file.attr);
     pthread_mutex_lock(&e->v->ops_lock);
     e->v->early_unlinks++;
     e->src->early_unlinks++;

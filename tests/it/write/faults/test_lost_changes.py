@@ -13,6 +13,7 @@ import pytest
 from servers.filterproxy import Rejection
 from support.advice import advised_commands
 from support.data import MIB
+from support.losses import denying, give_up, lose_write, lost, upgrade_to
 from support.recorded_bucket import BUSY, DEFERRED, DENIED, recorded_bucket, staged_files  # noqa: F401
 from support.releases import RELEASE_0_8, RELEASE_0_9, release_binary
 from support.zcache import HANG_S, Zcache, wait_for
@@ -25,34 +26,8 @@ def server(stores):
     return stores.get("versitygw")
 
 
-def lost(m, kind="lost_writes"):
-    return [entry["path"] for entry in json.loads(m.zc.ok("staged", "list", "--json", m).stdout).get(kind, [])]
-
-
 def sh(m, script, check=True):
     subprocess.run(["bash", "-ec" if check else "-c", script], cwd=m, check=check)
-
-
-@contextlib.contextmanager
-def denying(bucket, *operations):
-    bucket.proxy.filter = lambda request: DENIED if request.operation in operations else None
-    yield
-    bucket.proxy.filter = bucket.filter
-
-
-def lose_write(bucket, m, name):
-    with denying(bucket, "GetObject"), open(m.join(name), "r+b", buffering=0) as file, pytest.raises(OSError):
-        file.write(b"new")
-
-
-def give_up(m):
-    for command in advised_commands(m.zc.ok("staged", "list", m).stderr, m.zc.work):
-        m.zc.ok(*command)
-
-
-def upgrade_to(m, bucket, binary):
-    m.zc.ok("upgrade", "--program", binary, m, env=bucket.proxy.env())
-    m.pid = m.status()["pid"]
 
 
 def test_a_write_to_a_range_that_a_busy_store_withholds_fails(bucket):

@@ -13,9 +13,11 @@ from pathlib import Path
 
 import pytest
 from servers.filterproxy import Rejection
-from support.fragments import PREEMPTED, preempt
+from support.data import MIB
+from support.fragments import PREEMPTED, crowd_out, preempt
 from support.idle_clock import no_timer_of
 from support.loopback import Nodes
+from support.losses import lost
 from support.upgrade import upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import wait_for
@@ -44,6 +46,7 @@ UNRELATED = {
     "older-final-name": ("d/old.pt.tmp", ":"),
 }
 CASES = SUPERSEDING | SUCCEEDING | UNRELATED
+SUCCESSORS = ["same-mount", "other-node", "other-mount", "directory-source"]
 
 
 def staged(m):
@@ -68,43 +71,90 @@ def assert_healthy(m):
     assert "healthy" in text and "staged retry" not in text
 
 
-@pytest.mark.parametrize("successor", ["same-mount", "other-node", "other-mount", "directory-source"])
+class Preemption:
+    """A mount that has a fragment for each of CASES, and the mount of the job's successor."""
+
+    def __init__(self, zc, bucket, tmp_path, successor, size):
+        self.zc, self.successor, self.url, self.server = zc, successor, bucket.url, bucket
+        if successor == "directory-source":
+            self.url, self.server = f"file://{tmp_path}", None
+        m = self.m = self.mount(1)
+        self.other = m if successor == "same-mount" else self.mount(2)
+        if successor == "other-node":
+            Nodes.meet(m, self.other)
+        for case in CASES:
+            Path(m, case, "d").mkdir(parents=True)
+            Path(m, case, "d/old.pt").write_text(case)
+        time.sleep(0.05)
+        preempt(m, *(f"{case}/{path}" for case, (path, _) in CASES.items()), size=size)
+        time.sleep(1.1)  # the store's times have whole seconds
+        if successor == "other-mount":
+            wait_for(lambda: all("has its directory" in file["error"] for file in staged(m)
+                                 if file["path"].startswith("directory-")))
+
+    def mount(self, i, **settings):
+        settings |= {"server": self.server, "keep": True, "size": "32MiB"}
+        if self.successor == "other-node":
+            return Nodes(self.zc).start(i, self.url, "--writable", **settings)
+        return self.zc.mount(self.url, "--writable", "--metadata-ttl", "minimal", **settings)
+
+    def run_successor(self):
+        for case, (_, script) in CASES.items():
+            subprocess.run(["sh", "-ec", f'cd "$0"; {script}', self.other.join(case)], check=True)
+        if self.successor in ("other-mount", "directory-source"):
+            self.zc.ok("refresh", self.m)
+
+
+@pytest.mark.parametrize("successor", SUCCESSORS)
 def test_only_the_documented_changes_supersede_a_fragment(zc, bucket, tmp_path, successor):
-    url, server = bucket.url, bucket
-    if successor == "directory-source":
-        url, server = f"file://{tmp_path}", None
-    clustered = successor == "other-node"
-
-    def mount(i, **settings):
-        if clustered:
-            return Nodes(zc).start(i, url, "--writable", server=server, keep=True, **settings)
-        return zc.mount(url, "--writable", "--metadata-ttl", "minimal", server=server, keep=True, **settings)
-
-    m = mount(1)
-    other = m if successor == "same-mount" else mount(2)
-    if clustered:
-        Nodes.meet(m, other)
-    for case in CASES:
-        Path(m, case, "d").mkdir(parents=True)
-        Path(m, case, "d/old.pt").write_text(case)
-    time.sleep(0.05)
-    preempt(m, *(f"{case}/{path}" for case, (path, _) in CASES.items()))
-    time.sleep(1.1)  # the store's times have whole seconds
-    if successor == "other-mount":
-        wait_for(lambda: all("has its directory" in file["error"] for file in staged(m)
-                             if file["path"].startswith("directory-")))
-    for case, (_, script) in CASES.items():
-        subprocess.run(["sh", "-ec", f'cd "$0"; {script}', other.join(case)], check=True)
-    if successor in ("other-mount", "directory-source"):
-        zc.ok("refresh", m)
+    job = Preemption(zc, bucket, tmp_path, successor, 1000)
+    m = job.m
+    job.run_successor()
     wait_for(lambda: superseded_cases(m) >= set(SUPERSEDING))
     assert superseded_cases(m) == set(SUPERSEDING)
 
     remaining = len(SUCCEEDING | UNRELATED)
     assert f"does not have {remaining} files" in unmount(m).stderr
-    m = mount(1, point=m.path, cache=m.cache)
+    m = job.mount(1, point=m.path, cache=m.cache)
     wait_for(lambda: superseded_cases(m) >= set(SUPERSEDING | SUCCEEDING))
     assert f"does not have {len(UNRELATED)} files" in unmount(m).stderr
+
+
+@pytest.mark.parametrize("successor", [SUCCESSORS[0], *(pytest.param(name, marks=pytest.mark.nightly)
+                                                        for name in SUCCESSORS[1:])])
+def test_the_same_changes_end_the_loss_of_a_fragment_that_was_deleted_for_space(zc, bucket, tmp_path, successor):
+    def lost_cases():
+        return {path.partition("/")[0] for path in lost(m)}
+
+    job = Preemption(zc, bucket, tmp_path, successor, MIB)
+    m = job.m
+    crowd_out(m)
+    assert not staged(m) and lost_cases() == set(CASES)
+    if successor != "other-node":
+        upgrade(m)
+    job.run_successor()
+    wait_for(lambda: not lost_cases() & set(SUPERSEDING))
+    assert lost_cases() == set(SUCCEEDING | UNRELATED)
+
+    m.kill()
+    zc.ok("umount", m)
+    m = job.mount(1, point=m.path, cache=m.cache)
+    wait_for(lambda: not lost_cases() & set(SUCCEEDING))
+    assert f"does not have {len(UNRELATED)} files whose staged data" in unmount(m).stderr
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("name", ["new.pt", "old.pt"])
+def test_a_rename_of_its_directory_ends_no_loss_of_a_fragment(zc, bucket, name):
+    bucket.write({"tmp/d/": b"", "tmp/d/old.pt": b"old"})
+    m = zc.mount(bucket.url, "--writable", server=bucket, size="16MiB")
+    preempt(m, f"tmp/d/{name}", size=MIB)
+    crowd_out(m)
+    os.rename(m.join("tmp"), m.join("final"))
+    m.kill()
+    zc.ok("umount", m)
+    m = zc.mount(bucket.url, "--writable", server=bucket, point=m.path, cache=m.cache)
+    assert f"'tmp/d/{name}'" in unmount(m).stderr
 
 
 def test_a_superseded_fragment_outlasts_an_upgrade_and_retry_says_what_it_overwrites(zc, bucket):

@@ -544,7 +544,8 @@ static void test_stream_left(void **state)
     assert_int_equal(st_recover(&w), 0);
     assert_int_equal(zc_stage_each(w.stage, count_one, &n), 0);
     assert_int_equal(n, 1);
-    assert_int_equal(ct_count(dir), 0);
+    assert_int_equal(zc_stage_count_losses(w.stage, ZC_LOSS_FRAGMENT), 1);
+    assert_int_equal(ct_count(dir), 1); /* the journal of that loss */
     st_close(&w);
 }
 
