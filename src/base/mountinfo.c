@@ -7,10 +7,14 @@
  */
 #include "base/mountinfo.h"
 
+#include "base/path.h"
 #include "base/proc.h"
+#include "base/text.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/sysmacros.h>
 
 char *zc_mountinfo_read(void)
 {
@@ -69,6 +73,19 @@ bool zc_mountinfo_next(char **rest, struct zc_mountinfo *out)
             return true;
     }
     return false;
+}
+
+int zc_mountinfo_view(const struct zc_mountinfo *m, dev_t *device, char **root)
+{
+    unsigned major, minor;
+    int path = 0;
+    if (strcmp(m->fstype, "overlay") != 0 || !m->minor ||
+        sscanf(m->source, ZC_VIEW_SOURCE "%n", &major, &minor, &path) != 2 ||
+        m->source[path] != '/')
+        return 0;
+    *root = zc_text_format("%s%s", m->source + path, strcmp(m->root, "/") == 0 ? "" : m->root);
+    *device = makedev(major, minor);
+    return *root ? 1 : -ENOMEM;
 }
 
 uint64_t zc_mountinfo_id(int fd)

@@ -5,6 +5,8 @@
 
 #include "base/base.h"
 
+#include <sys/types.h>
+
 /* One mount. Its strings point into the parsed text. */
 struct zc_mountinfo {
     uint64_t id, parent;   /* the kernel reuses these IDs */
@@ -20,6 +22,9 @@ char *zc_mountinfo_read(void);
 /* Parses the next mount in the text *rest, which may be NULL. It changes that text, advances *rest,
  * and skips malformed lines. Returns false at the end. */
 bool zc_mountinfo_next(char **rest, struct zc_mountinfo *out);
+/* Returns 1 if m is the kernel view of one source (ZC_VIEW_SOURCE), with the device number of its
+ * FUSE mount and its root in that mount, which the caller frees. Otherwise returns 0 or -ENOMEM. */
+int zc_mountinfo_view(const struct zc_mountinfo *m, dev_t *device, char **root);
 /* Returns the ID of a descriptor's mount, or 0 if it is unknown. */
 uint64_t zc_mountinfo_id(int fd);
 

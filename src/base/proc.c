@@ -24,6 +24,12 @@ enum stat_field {
     STAT_EXIT_CODE = 52,
 };
 
+bool zc_proc_is_usable(void)
+{
+    char self[24] = "";
+    return readlink("/proc/self", self, sizeof(self) - 1) > 0 && strtol(self, NULL, 10) == getpid();
+}
+
 char *zc_proc_text(const char *fmt, ...)
 {
     char path[PATH_MAX];

@@ -10,6 +10,9 @@
 #include <limits.h>
 #include <sys/types.h>
 
+/* Returns true if /proc belongs to this process's PID namespace, and so uses the same IDs. */
+bool zc_proc_is_usable(void);
+
 /* Reads the whole text file whose path is given by the format string. The caller frees the result.
  * Returns NULL and sets errno if the file is empty or unreadable. */
 char *zc_proc_text(const char *fmt, ...) ZC_PRINTF(1, 2);

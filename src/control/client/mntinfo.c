@@ -3,7 +3,6 @@
 
 #include "base/mountinfo.h"
 #include "base/path.h"
-#include "base/text.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -18,21 +17,16 @@ static uid_t mnt_user(const char *options)
 }
 
 /* Translates the entry if it is the kernel view of one source. */
-static void mnt_translate_view(struct zc_mnt *m)
+static void mnt_translate_view(const struct zc_mountinfo *line, struct zc_mnt *m)
 {
-    unsigned major, minor;
-    int path = 0;
-    if (strcmp(m->fstype, "overlay") != 0 || !m->minor ||
-        sscanf(m->source, ZC_VIEW_SOURCE "%n", &major, &minor, &path) != 2 ||
-        m->source[path] != '/')
-        return;
-    char *root = zc_text_format("%s%s", m->source + path, strcmp(m->root, "/") == 0 ? "" : m->root);
-    if (!root)
+    dev_t fuse;
+    char *root;
+    if (zc_mountinfo_view(line, &fuse, &root) <= 0)
         return;
     m->root = root;
     m->view = makedev(m->major, m->minor);
-    m->major = major;
-    m->minor = minor;
+    m->major = major(fuse);
+    m->minor = minor(fuse);
     m->ours = true;
 }
 
@@ -50,7 +44,7 @@ static void mnt_line(const struct zc_mountinfo *line, struct zc_mnt *m)
                          .uid = mnt_user(line->options)};
     m->ours = strcmp(m->fstype, ZC_FSTYPE) == 0 ||
               (strcmp(m->fstype, "overlay") == 0 && strstr(line->options, "/" ZC_VIEW_DIR));
-    mnt_translate_view(m);
+    mnt_translate_view(line, m);
 }
 
 int zc_mnts_parse(const char *text, struct zc_mnts *out)

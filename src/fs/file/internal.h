@@ -199,7 +199,7 @@ struct zc_files {
     _Atomic uint32_t page_cache_formats, scanned_formats;
     int dev_null;               /* /dev/null, for backing_readahead_of_scan; -1 if it is missing */
     dev_t device;               /* of the mount; 0 if it is unknown */
-    bool proc_usable;           /* see process_proc_is_usable */
+    bool proc_usable;           /* see zc_proc_is_usable */
     _Atomic pid_t last_process; /* the result of the last lookup of a thread in /proc */
     _Atomic uint64_t thread_cache[FILE_THREAD_CACHE]; /* recent lookups, indexed by thread ID */
     _Atomic uint64_t hidden_closes;
@@ -299,8 +299,6 @@ bool maps_pending(struct zc_files *fs);
 void maps_end(struct zc_files *fs);
 
 /* process.c */
-/* Whether /proc belongs to the daemon's PID namespace. Otherwise its IDs mean other processes. */
-bool process_proc_is_usable(void);
 /* The process that a thread belongs to, or 0 if it is not visible. */
 pid_t process_of_thread(struct zc_files *fs, pid_t thread);
 /* The effective user of a thread, or ZC_ID_UNSET if it is not visible. */

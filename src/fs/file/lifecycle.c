@@ -2,6 +2,8 @@
 /* Lifecycle, settings and statistics of the open-file module. */
 #include "fs/file/internal.h"
 
+#include "base/proc.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
@@ -22,7 +24,7 @@ int zc_files_new(const struct zc_files_config *cfg, struct zc_files **out)
     maps_init(fs);
     deferred_init(&fs->deferred);
     fs->dev_null = open("/dev/null", O_WRONLY | O_CLOEXEC);
-    fs->proc_usable = process_proc_is_usable();
+    fs->proc_usable = zc_proc_is_usable();
     zc_fetch_on_recall(cfg->fetch, inode_recall, fs);
     *out = fs;
     return 0;

@@ -27,12 +27,6 @@
 #define PROCESS_SIGNAL_STATUS 128 /* plus N is the exit status that reports signal N */
 #define PROCESS_EXITING_FLAG 0x4  /* PF_EXITING in the flags field of /proc/PID/stat */
 
-bool process_proc_is_usable(void)
-{
-    char self[24] = "";
-    return readlink("/proc/self", self, sizeof(self) - 1) > 0 && strtol(self, NULL, 10) == getpid();
-}
-
 /* Parses the number that follows `key` in a /proc file. Returns false if the file or the key is
  * missing. */
 static bool process_field(const char *name, const char *key, int base, uint64_t *out)
