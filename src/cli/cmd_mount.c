@@ -134,7 +134,7 @@ int zc_cmd_serve(struct zc_cli *c)
                             args->pos[n - 1]);
     if (zc_servers_check_name(name, &c->err) < 0 ||
         mount_understand(&j, args->pos, n, &c->err) < 0 ||
-        zc_serve_opts_check(&j.plan.o, args->given, &c->err) < 0)
+        zc_serve_opts_check(&j.plan.o, args, &c->err) < 0)
         return ZC_EXIT_USAGE;
     return mount_run(&j, name, &c->err);
 }

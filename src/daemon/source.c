@@ -415,6 +415,9 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
         .close_to_open = by_default || o->metadata_ttl == ZC_TTL_CLOSE_TO_OPEN,
         .close_to_open_is_default = by_default,
         .ttl_ns = zc_mount_opts_ttl_ns(o),
+        /* A kind without the option has permissions, which say who can create links. */
+        .allow_external_links =
+            o->allow_external_links || !zc_source_option(s->plan->src.kind, "allow-external-links"),
         .negative_ttl_ns = o->negative_metadata_ttl,
         .uid = o->uid,
         .gid = o->gid,

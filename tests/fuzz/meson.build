@@ -35,6 +35,8 @@ fuzz_targets = [
   ['gateway_auth', [gateway_dep, fake_headers], 50000],
   ['snapshot', [snapshot_dep], 60000],
   ['listing', [vfs_dep, fetch_dep, cache_dep, backend_dep], 400000],
+  ['link_target', [vfs_dep], 300000],
+  ['own_links', [vfs_dep], 30000],
   ['member', [member_dep], 20000],
   ['member_sealed', [member_dep], 60000],
   ['keyring', [member_dep], 300000],

@@ -138,6 +138,7 @@ unit_tests = [
   ['data/staging', 'stage_quarantine', ['cachetest.c', 'stagetest.c', '../../sanitizers/invariants.c'],
     [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/file', 'file', ['cachetest.c', 'vfstest.c', '../../sanitizers/invariants.c'], [file_dep, vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep]],
+  ['fs/vfs', 'own_links', [], [vfs_dep]],
   ['fs/vfs', 'vfs_follow', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_handover', ['cachetest.c', 'vfstest.c', '../../sanitizers/invariants.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_invalidate', ['cachetest.c', 'vfstest.c', '../../sanitizers/invariants.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
@@ -172,7 +173,7 @@ simulations = ['policy', 'ring_sim', 'vfs_scoreboard']
 # The thread sanitizer has nothing to find in these.
 on_one_thread = ['buf', 'csi', 'option_environment', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_checksum', 's3_profile', 'opt',
   'option_spellings', 'environment', 'cgroup', 'limits', 'source', 'config_encodings', 'snapshot', 'state', 'store_names', 'shared_mtimes', 'attrs', 'identity', 'plan', 'mntinfo', 'progress', 'help', 'record', 'member_wire', 'member_frame', 'swim',
-  'cluster_parts', 'cluster_membership_log', 'peer_directory', 'peer_health', 'peer_listing', 'peer_referral', 'proc', 'text']
+  'cluster_parts', 'cluster_membership_log', 'peer_directory', 'peer_health', 'peer_listing', 'peer_referral', 'own_links', 'proc', 'text']
 
 # These move gigabytes or replay long traces with one caller, which takes minutes with the thread sanitizer. In that
 # build, they belong to `scripts/test full-tsan`.

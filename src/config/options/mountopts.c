@@ -172,6 +172,11 @@ static const struct zc_opt mount_rows[] = {
      "Present models in the layout of the Hub client's cache, so that applications load them by "
      "name.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_HUB},
+    {"allow-external-links", 0, ZC_OPT_FLAG, AT(allow_external_links), NULL,
+     "Follow all symbolic links that lead out of the mount, as virtual environments need. Anyone "
+     "who can write to the source can then make applications open local files. Default: only "
+     "those that this mount has created.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS | ZC_OPT_FUSE, .group = GROUP_ACCESS},
     {"uid", 0, ZC_OPT_USER, AT(uid), "USER",
      "Owner of all files. Default: the owner in the store, or the mounting user.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},
@@ -447,7 +452,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_NO_O | ZC_OPT_NO_FILE},
 };
 
-#define MOUNT_SOURCE_ROWS 52
+#define MOUNT_SOURCE_ROWS 53
 const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_OBSOLETE};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
@@ -541,8 +546,12 @@ int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
     return r < 0 ? r : mount_check_cluster(o, given, err);
 }
 
-int zc_serve_opts_check(const struct zc_mount_opts *o, zc_opt_rows given, struct zc_error *err)
+int zc_serve_opts_check(const struct zc_mount_opts *o, const struct zc_opt_args *args,
+                        struct zc_error *err)
 {
+    zc_opt_rows given = args->given;
+    for (size_t i = 0; i < args->n_scoped; i++)
+        given |= (zc_opt_rows)1 << (args->scoped[i].option - mount_rows);
     for (size_t i = 0; i < ZC_ARRAY_SIZE(mount_rows); i++) {
         if ((given >> i & 1) && (mount_rows[i].flags & ZC_OPT_FUSE))
             return zc_error_set(err, -EINVAL, "--%s has no effect without a mount: omit it",

@@ -37,7 +37,7 @@ struct zc_mount_opts {
     int64_t read_timeout; /* ns */
     /* Can also be set per source, like write_timeout. */
     bool writable, write_back, defer_renames, publish_unfinished;
-    bool persist_attributes, global_locks;
+    bool persist_attributes, global_locks, allow_external_links;
     int64_t write_timeout; /* ns */
     const char *snapshot;  /* can also be set per source */
     /* Part of the source's identity, or NULL. Can also be set per source. */
@@ -108,6 +108,7 @@ static inline bool zc_mount_opts_caches_no_files(const struct zc_mount_opts *o)
 }
 /* Rejects the options that need a mount, and a server that would be of no use. Returns 0, or
  * -EINVAL with a message. */
-int zc_serve_opts_check(const struct zc_mount_opts *o, zc_opt_rows given, struct zc_error *err);
+int zc_serve_opts_check(const struct zc_mount_opts *o, const struct zc_opt_args *args,
+                        struct zc_error *err);
 
 #endif

@@ -101,6 +101,7 @@ static const struct zc_source_option azure_options[] = {
     {"azure-account", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"azure-endpoint", ZC_ROLE_ENDPOINT, ZC_VOLUMES_ALL},
     {"persist-attributes", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"allow-external-links", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"redirect-endpoints", ZC_ROLE_SETTING},
     SOURCE_TLS_OPTIONS,
     {0},

@@ -79,6 +79,7 @@ static const struct zc_source_option gcs_options[] = {
     {"gcs-endpoint", ZC_ROLE_ENDPOINT, ZC_VOLUMES_ALL},
     {"gcs-billing-project", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"persist-attributes", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"allow-external-links", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"redirect-endpoints", ZC_ROLE_SETTING},
     SOURCE_TLS_OPTIONS,
     {0},

@@ -229,6 +229,7 @@ static const struct zc_source_option hub_options[] = {
     {"no-sign-request", ZC_ROLE_LOGIN, ZC_VOLUMES_ALL, .excludes = {"hf-token"}},
     {"hf-endpoint", ZC_ROLE_ENDPOINT, ZC_VOLUMES_ALL},
     {"hub-cache", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"allow-external-links", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"redirect-endpoints", ZC_ROLE_SETTING},
     SOURCE_TLS_OPTIONS,
     {0},

@@ -238,6 +238,7 @@ static const struct zc_source_option s3_options[] = {
     {"expected-bucket-owner", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"version-at", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"persist-attributes", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"allow-external-links", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"storage-class", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"sse", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
     {"sse-kms-key-id", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/proc.h"
 #include "base/thread.h"
+#include "fs/fuse/caller_mounts.h"
 #include "fs/fuse/flock.h"
 #include "fs/fuse/overlay.h"
 #include "fs/fuse/readers.h"
@@ -18,6 +19,7 @@
 #include <spawn.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/sysmacros.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -187,7 +189,8 @@ static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
                                           .access_log = f->cfg.access_log};
     f->mountpoint = strdup(f->cfg.mountpoint);
     f->callers = fuse_callers_new();
-    if (!f->mountpoint || !f->callers || fuse_loop_new(f, &f->loop) < 0 ||
+    f->caller_mounts = fuse_caller_mounts_new();
+    if (!f->mountpoint || !f->callers || !f->caller_mounts || fuse_loop_new(f, &f->loop) < 0 ||
         zc_files_new(&files, &f->files) < 0 || fuse_args(f, &args) < 0 ||
         (!f->cfg.record && fuse_dir_ids_new(f) < 0))
         return zc_error_set(err, -ENOMEM, "out of memory");
@@ -217,6 +220,7 @@ void zc_fuse_free(struct zc_fuse *f)
     fuse_dir_ids_free(f);
     fuse_open_table_free(f);
     free(f->callers);
+    fuse_caller_mounts_free(f->caller_mounts);
     fuse_readers_free(f->readers);
     free(f->mountpoint);
     free(f);
@@ -240,6 +244,8 @@ int zc_fuse_new(const struct zc_fuse_config *cfg, struct zc_vfs *v, struct zc_fu
     if (r == 0) {
         f->bdi = fuse_point_own_device(f);
         zc_files_set_device(f->files, f->bdi);
+        fuse_caller_mounts_note_device(f->caller_mounts, f->bdi, false);
+        fuse_caller_mounts_note_device(f->caller_mounts, makedev(f->major, f->minor), true);
         *out = f;
         /* after a failed takeover the process exits, and must not touch the mount */
     } else if (!cfg->record) {

@@ -37,6 +37,7 @@ static void session_state(struct zc_fuse *f, struct zc_state *s)
     zc_state_socket(s, "directory_ids", &f->dir_ids_fd);
     zc_state_socket(s, "open_files", &f->open_table_fd);
     zc_state_socket(s, "locks", &f->locks_fd);
+    zc_vfs_own_links_state(f->vfs, s);
     zc_state_leave(s);
 }
 

@@ -130,6 +130,7 @@ struct zc_fuse {
     struct fuse_pending_bucket pending[FUSE_PENDING_BUCKETS];
     struct fuse_orphans orphans;
     struct fuse_early early;
+    struct fuse_caller_mounts *caller_mounts;
     struct fuse_callers *callers;
     struct zc_file_latencies took;
     struct zc_fuse_stats stats; /* counters; zc_fuse_get_stats adds the other members */

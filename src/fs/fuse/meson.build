@@ -1,4 +1,5 @@
 fuse_module_lib = static_library('zc_fuse',
+  'caller_mounts.c',
   'callers.c',
   'crash_recovery.c',
   'dir_ids.c',

@@ -6,6 +6,7 @@
  * with ENOSYS and does not ask again (xattrs, access).
  */
 #include "base/proc.h"
+#include "fs/fuse/caller_mounts.h"
 #include "fs/fuse/flock.h"
 #include "fs/fuse/waits.h"
 #include "fs/vfs/view.h"
@@ -218,7 +219,13 @@ static void readlink_done(void *user, int err, const char *target)
 
 static void ops_readlink(fuse_req_t req, fuse_ino_t ino)
 {
-    zc_vfs_readlink(ops_self(req)->vfs, ino, readlink_done, req);
+    struct zc_fuse *f = ops_self(req);
+    zc_autobuf struct zc_buf mounts = {0};
+    int r = fuse_caller_mounts_get(f->caller_mounts, fuse_req_ctx(req)->pid, &mounts);
+    if (r < 0)
+        readlink_done(req, r, NULL);
+    else
+        zc_vfs_readlink(f->vfs, ino, &mounts, readlink_done, req);
 }
 
 static void ops_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name)

@@ -5,6 +5,7 @@
  * as the disk or the volume that was mounted there before. So the number of our device is noted
  * when the mount is made, and nothing is unmounted, or tuned, that has another one.
  */
+#include "fs/fuse/caller_mounts.h"
 #include "fs/fuse/internal.h"
 #include "fs/fuse/overlay.h"
 
@@ -204,6 +205,7 @@ int fuse_point_cover(struct zc_fuse *f, int overlay, bool in_use)
     if (root >= 0) {
         f->covered = true;
         f->covered_root = root;
+        fuse_caller_mounts_note_device(f->caller_mounts, makedev(f->major, f->minor), true);
     }
     pthread_mutex_unlock(&f->point_lock);
     return ZC_MIN(root, 0);

@@ -125,6 +125,10 @@ struct zc_vfs_source {
     _Atomic bool removed;             /* set under vfs->ops_lock */
     unsigned ops;                     /* operations in progress; under vfs->ops_lock */
     struct zc_vfs_source_stats stats; /* counters of this source */
+    /* The source began under a release that kept no table of own links, so all its links are
+     * trusted. */
+    bool links_unrecorded;
+    _Atomic bool unrecorded_link_logged;
     /* While the store is unreachable: the vfs time until which known directories count as valid, and
      * with vfs_serves_expired all cached metadata. 0: the last request reached the store. */
     _Atomic uint32_t unreachable_until_s;
@@ -316,6 +320,9 @@ struct zc_vfs {
     struct zc_worker check_worker; /* the timers of dir_check.c */
 
     struct vfs_moves moves;
+
+    struct own_links *own_links;
+    _Atomic bool has_trusted_sources; /* all links of some present or past source are trusted */
 
     pthread_mutex_t owners_lock;
     struct vfs_owner *owners;

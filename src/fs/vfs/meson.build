@@ -51,6 +51,11 @@ vfs_lib = static_library('zc_vfs',
   'metadata/staged/promotion_wait.c',
   'metadata/staged/staged_expiry.c',
   'metadata/staged/staged_table.c',
+  'metadata/symlinks/link_check.c',
+  'metadata/symlinks/link_target.c',
+  'metadata/symlinks/link_trust.c',
+  'metadata/symlinks/link_walk.c',
+  'metadata/symlinks/own_links.c',
   'metadata/symlinks/readlink.c',
   'metadata/symlinks/symlink_names.c',
   'metadata/times/dir_check.c',
@@ -93,5 +98,5 @@ vfs_lib = static_library('zc_vfs',
   'prefetch/usage.c',
   'prefetch/walk.c',
   'prefetch/warm.c',
-  include_directories: inc, dependencies: [base_dep])
-vfs_dep = declare_dependency(link_with: vfs_lib, dependencies: [stage_dep, snapshot_dep, base_dep])
+  include_directories: inc, dependencies: [base_dep, crypto_dep])
+vfs_dep = declare_dependency(link_with: vfs_lib, dependencies: [stage_dep, snapshot_dep, base_dep, crypto_dep])

@@ -3,7 +3,8 @@
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
-#include "fs/vfs/metadata/symlinks/symlink_names.h"
+#include "fs/vfs/metadata/symlinks/link_check.h"
+#include "fs/vfs/metadata/symlinks/own_links.h"
 #include "backend/change_times.h"
 #include "base/thread.h"
 
@@ -55,9 +56,12 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
     zc_list_init(&v->follows.jobs);
     vfs_prefetch_init(v);
     v->change_times = zc_change_times_new();
-    if (!v->owners || !v->change_times || vfs_dirs_init(v) < 0) {
+    int r = v->owners && v->change_times ? vfs_dirs_init(v) : -ENOMEM;
+    if (r == 0)
+        r = own_links_open(-1, &v->own_links);
+    if (r < 0) {
         zc_vfs_free(v);
-        return -ENOMEM;
+        return r;
     }
     *out = v;
     return 0;
@@ -77,6 +81,7 @@ void zc_vfs_free(struct zc_vfs *v)
     vfs_moves_free(v);
     vfs_dirs_free(v);
     vfs_sources_free(v);
+    own_links_close(v->own_links);
     pthread_mutex_destroy(&v->staged_lock);
     pthread_mutex_destroy(&v->name_locks_mutex);
     pthread_mutex_destroy(&v->sources_lock);
@@ -218,7 +223,8 @@ void zc_vfs_opened(struct zc_vfs *v, uint64_t node)
     vfs_dir_unpin(v, d);
 }
 
-void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, zc_vfs_target_fn *fn, void *user)
+void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, const struct zc_buf *mounts,
+                     zc_vfs_target_fn *fn, void *user)
 {
     uint32_t index;
     struct zc_objid id;
@@ -231,7 +237,7 @@ void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, zc_vfs_target_fn *fn, void
         vfs_view_note(v, d, index, VIEW_OPENED | VIEW_FETCHED);
         vfs_dir_unpin(v, d);
     }
-    vfs_link_read(v, node, fn, user);
+    vfs_link_read_checked(v, node, mounts, fn, user);
 }
 
 void zc_vfs_on_prune(struct zc_vfs *v, zc_vfs_prune_fn *fn, void *user)

@@ -22,6 +22,7 @@
 #include "data/staging/stage.h"
 
 struct zc_vfs;
+struct zc_buf;
 struct zc_job;
 
 #define ZC_TTL_INDEFINITE INT64_MAX
@@ -81,6 +82,9 @@ void zc_vfs_free(struct zc_vfs *v);
  * (base/state.h). The file system must be quiesced. Before loading, the new daemon adds the sources
  * and does nothing else with v. -EBUSY and -EAGAIN are transient errors. */
 void zc_vfs_state(struct zc_vfs *v, struct zc_state *s);
+/* Saves or loads the links that this mount has created, in a crash record. Load it after the
+ * sources have been added, and before the file system is used. */
+void zc_vfs_own_links_state(struct zc_vfs *v, struct zc_state *record);
 /* Saves or loads a reference to a staged file, as zc_staged_state does. Call it after
  * zc_vfs_state. */
 void zc_vfs_staged_state(struct zc_vfs *v, struct zc_state *s, const char *name,
@@ -131,8 +135,10 @@ struct zc_vfs_source_config {
     /* zc_vfs_lookup_current and zc_vfs_opendir_current query the store. The TTL then applies only to
      * the other calls, and to the kernel's entries and attributes of directories. */
     bool close_to_open;
-    bool
-        close_to_open_is_default; /* no option asks for it, so a handover keeps the previous mode */
+    /* No option asks for `close_to_open`, so a handover keeps the previous daemon's mode. */
+    bool close_to_open_is_default;
+    /* Symbolic links may lead out of the mount even if another client has created them. */
+    bool allow_external_links;
     /* TTL of listings and attributes. ZC_TTL_INDEFINITE: they never expire. 0 implies
      * `close_to_open`. */
     int64_t ttl_ns;
@@ -175,6 +181,7 @@ bool zc_vfs_source_is_close_to_open(const struct zc_vfs_source *s);
 
 #define ZC_VFS_SOURCE_STATS(S)                                                                     \
     S(listings, COUNTER, COUNT, "directories that were listed")                                    \
+    S(refused_links, COUNTER, COUNT, "refused reads of symbolic links that lead out of the mount") \
     S(refused_writes, COUNTER, COUNT, "changes that the daemon refused in a read-only source")
 struct zc_vfs_source_stats {
     ZC_STAT_MEMBERS(ZC_VFS_SOURCE_STATS)
@@ -233,7 +240,14 @@ void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const
                     zc_vfs_lookup_fn *fn, void *user);
 /* Receives the target of a symbolic link. err is -EINVAL if the inode is not a link. */
 typedef void zc_vfs_target_fn(void *user, int err, const char *target);
-void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, zc_vfs_target_fn *fn, void *user);
+/* Reads a link for an application. -EACCES: it may lead out of the mount, and is not trusted
+ * (metadata/symlinks/link_check.c). `mounts` has the application's mounts of this file system, and
+ * is NULL or empty if they are unknown. It is copied. */
+void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, const struct zc_buf *mounts,
+                     zc_vfs_target_fn *fn, void *user);
+/* Appends to such a list that the directory `root` of this file system is mounted at `point`. Both
+ * paths are absolute and normalized. */
+void zc_vfs_mounts_add(struct zc_buf *mounts, const char *root, const char *point);
 /* Implements link(2) by copying the file to the new name. -EEXIST: that name exists. -EPERM: the
  * inode is not a regular file, or is too large for a store without server-side copies. */
 void zc_vfs_hard_link(struct zc_vfs *v, uint64_t node, uint64_t parent, const char *name,

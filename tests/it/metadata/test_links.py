@@ -53,7 +53,7 @@ def test_symbolic_links(zc, server, new_bucket, ttl):
     assert client.get_object(Bucket=bucket, Key="latest.rclonelink")["Body"].read() == b"run-2"
     assert m.umount().returncode == 0
 
-    m = mount(zc, server, bucket, "--metadata-ttl", ttl)
+    m = mount(zc, server, bucket, "--metadata-ttl", ttl, "--allow-external-links")
     assert os.readlink(m.join("latest")) == "run-2"
     assert os.readlink(m.join("run/dangling")) == "/nowhere/at all/é"
     os.rename(m.join("run/dangling"), m.join("run-2/moved"))

@@ -270,7 +270,7 @@ def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount
     shell(work, f"mkdir point tree; echo 1 >tree/a; echo 2 >tree/b; touch -d @{THEN} tree/*; "
           "git init -q --template= origin; cd origin; echo echo cloned >run; chmod +x run; git add run; "
           "git -c user.name=n -c user.email=e commit -qm m")
-    writer, other = pair(zc, any_bucket, PERSIST)
+    writer, other = pair(zc, any_bucket, PERSIST, "--allow-external-links")
     run(writer, f"{sys.executable} -m venv --without-pip env; "
         "env/bin/python $(echo /usr/share/python-wheels/pip-*.whl)/pip "
         "install -q --no-index --no-cache-dir ../tool-*.whl; "
@@ -279,7 +279,7 @@ def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount
     assert run(writer, "git -C clone config core.filemode") == "true\n"
     check(other)
     unmount(writer, other)
-    later = mount(zc, any_bucket, "--writable")
+    later = mount(zc, any_bucket, "--writable", "--allow-external-links")
     check(later)
     unmount(later)
 

@@ -188,6 +188,15 @@ def test_cluster(zc, bucket, scene):
     check(scene, "known_members", "attribute_table.records", "vfs.directory.entry.watch", "vfs.source.watch")
 
 
+def test_own_links(zc, bucket, scene):
+    """A symbolic link that the mount has created."""
+    source, proxy, _ = bucket
+    m = zc.mount(source, "--writable", server=proxy)
+    os.symlink("/target", m.join("d/link"))
+    record(m, scene)
+    check(scene, "session.own_links")
+
+
 def test_locks(zc, bucket, scene):
     """A held lock file."""
     source, proxy, _ = bucket

@@ -14,6 +14,7 @@
 #include "base/at.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
+#include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 
 #include <string.h>
@@ -144,6 +145,8 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
                                         .version = ""};
         s->since_ns = zc_wall_ns();
         s->attrs_job.run = vfs_attrs_run;
+        if (cfg->allow_external_links)
+            v->has_trusted_sources = true;
         s->keys_only = !cfg->be->traits.directories;
         s->no_trees = !cfg->be->traits.trees;
         s->pages_cheap = cfg->be->traits.pages_cheap;
@@ -257,6 +260,7 @@ int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
         zc_stage_hide_source(&s->stage);
         vfs_ops_cancel(v, s);
         vfs_ops_wait(v, s);
+        vfs_links_removed(s, "");
         sources_prune(v, zc_steal_ptr(&s->root), &top, &above);
         pthread_mutex_lock(&v->ops_lock);
         zc_list_del(&s->link);

@@ -3,6 +3,7 @@
  * request and updating the directory cache. */
 #include "fs/vfs/namespace/edit.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
+#include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include "base/log.h"
@@ -413,6 +414,7 @@ void edit_remove_entry(struct edit *e, struct edit_file *x, struct vfs_dir *d, c
     vfs_changed(d, name);
     pthread_mutex_unlock(&d->lock);
     vfs_dir_unlinked(e->v, d, i);
+    vfs_links_removed_entry(d, name);
     edit_discard(e, x);
 }
 

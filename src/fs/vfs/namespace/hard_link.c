@@ -6,6 +6,7 @@
  * staged file is uploaded directly under the new name, without being committed under its old one.
  */
 #include "fs/vfs/namespace/edit.h"
+#include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <errno.h>
@@ -17,6 +18,8 @@ static void link_copied(struct zc_req *req, int err)
     struct edit *e = zc_container_of(req, struct edit, req);
     if (err == -ESTALE) /* another machine has replaced the source; the kernel retries */
         zc_vfs_stale(e->v, e->node);
+    if (err == 0)
+        vfs_links_copied(e->src, e->path, e->to_path);
     edit_created(req, err);
 }
 

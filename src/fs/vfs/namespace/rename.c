@@ -15,6 +15,7 @@
  */
 #include "base/log.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
@@ -63,6 +64,8 @@ static void rename_end(struct edit *e, int err)
     vfs_names_changed(e->v, e->to);
     if (err == 0)
         zc_stage_move_losses(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
+    if (err == 0)
+        vfs_links_renamed(e->src, e->path, e->to_path);
     if (err == 0 && e->other[0]) {
         rename_other(e);
         return;

@@ -16,6 +16,7 @@
  */
 #include "data/staging/retry.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
@@ -114,6 +115,7 @@ static void tree_moved(struct zc_job *job, bool ending)
     struct edit *e = b->e;
     zc_stage_note_rename(e->v->cfg.stage, &e->src->stage, e->path);
     zc_stage_move_losses(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
+    vfs_links_renamed(e->src, e->path, e->to_path);
     int r = vfs_dir_rename(e->v, e->d, e->file.index, e->to, e->to_name, &e->file.attr);
     zc_list_each (const struct below_copy, c, &b->copies, link) {
         if (c->to.version[0])

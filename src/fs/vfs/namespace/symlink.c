@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* symlink(2). A new link is cached like a written file, so reading it needs no request. */
 #include "fs/vfs/namespace/edit.h"
+#include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <errno.h>
@@ -71,11 +72,20 @@ static void symlink_answer(const struct edit *e, int err)
         symlink_finish(&l->job, true);
 }
 
+static void symlink_stored(struct zc_req *req, int err)
+{
+    const struct edit *e = zc_container_of(req, struct edit, req);
+    char target[VFS_LINK_TARGET_MAX + 1] = "";
+    if (err == 0 && pread(req->fd, target, VFS_LINK_TARGET_MAX, 0) > 0)
+        vfs_links_created(e->src, e->path, target);
+    edit_created(req, err);
+}
+
 static int symlink_begin(struct edit *e)
 {
     int r = vfs_link_is_taken(e->d, e->name) ? -EEXIST : edit_name_ok(e, e->path, ZC_KIND_FILE);
     if (r == 0 && edit_await_saves(e, NULL, e->path))
-        edit_submit(e, edit_created);
+        edit_submit(e, symlink_stored);
     return r;
 }
 

@@ -7,6 +7,7 @@
 #include "base/buf.h"
 #include "base/log.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/symlinks/link_check.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #define NOTES_MAX ((size_t)4 << 20)
@@ -38,10 +39,11 @@ bool vfs_view_serves(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 
 /* ------------------------------------------------------------------ one file */
 
-/* Copies a symbolic link from its backing file. */
-static int link_symlink(struct zc_cache *cache, struct zc_objid id, const struct zc_view_entry *e,
+/* Copies a symbolic link in d from its backing file, unless the daemon must check each use. */
+static int link_symlink(const struct vfs_dir *d, struct zc_objid id, const struct zc_view_entry *e,
                         uint64_t size)
 {
+    struct zc_cache *cache = d->src->v->cache;
     char target[VFS_LINK_TARGET_MAX + 1] = "";
     struct zc_cobj *o;
     if (zc_cache_pin_complete(cache, id, &o) != 1)
@@ -49,7 +51,8 @@ static int link_symlink(struct zc_cache *cache, struct zc_objid id, const struct
     bool valid = !zc_cobj_unverified(o) &&
                  pread(zc_cobj_fd(o), target, VFS_LINK_TARGET_MAX, 0) > 0 && strlen(target) == size;
     zc_cobj_release(cache, o);
-    return valid ? zc_cache_view_create(cache, e, target) : -EPERM;
+    return valid && vfs_link_suits_view(d, target) ? zc_cache_view_create(cache, e, target)
+                                                   : -EPERM;
 }
 
 /* Returns the same as zc_cache_view_link. */
@@ -71,7 +74,7 @@ static int link_entry(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool 
         return -ENOMEM;
     const struct zc_view_entry e = view_entry(path, &node);
     if (node.link)
-        return link_symlink(v->cache, id, &e, node.size);
+        return link_symlink(d, id, &e, node.size);
     if (node.size == 0)
         return zc_cache_view_create(v->cache, &e, NULL);
     return zc_cache_view_link(v->cache, id, &e, requested);

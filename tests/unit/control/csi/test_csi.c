@@ -121,7 +121,7 @@ static void attributes_are_an_allow_list(void **state)
         {"{}"},
         {"{'writable':'true','uid':'1000','file-mode':'0640','metadata-ttl':'indefinite'}"},
         {"{'warm':'train/a'}"},
-        {"{'persist-attributes':'true'}"},
+        {"{'persist-attributes':'true','allow-external-links':'true'}"},
         {"{'writable':'true','global-locks':'true'}"},
         {"{'warm':'.'}"},
         {"{'endpoint-url':'https://b.example.org:9000'}"},

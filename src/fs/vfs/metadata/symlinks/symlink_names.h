@@ -52,7 +52,8 @@ void vfs_link_stored_name(struct vfs_dir *d, char name[ZC_NAME_BYTES]);
 /* Returns true if applications already see a file or a link where this stored name would appear. */
 bool vfs_link_is_taken(struct vfs_dir *d, const char *name);
 
-/* readlink.c: like zc_vfs_readlink, but does not count as an application's use of the link. */
+/* readlink.c: reads the stored target, wherever it leads. That does not count as an application's
+ * use of the link. */
 void vfs_link_read(struct zc_vfs *v, uint64_t node, zc_vfs_target_fn *fn, void *user);
 
 #endif
