@@ -246,6 +246,27 @@ def test_a_volume_with_persistent_attributes_keeps_a_program_executable(zc, node
     assert os.access(m.join("tool"), os.X_OK)
 
 
+def test_a_link_leaves_a_volume_only_for_its_creator_or_with_the_attribute(node, store, work):
+    """Each pod has the volume at the same path, as in its container."""
+    def in_pod(attributes, script, sub_path="."):
+        volume = node.publish(node.volume({**store.attributes, "writable": "true", **attributes}, keys("owner")))
+        script = f"mount --bind {volume.target}/{sub_path} out; umount --lazy {volume.target} {node.point}; {script}"
+        output = subprocess.check_output(["unshare", "--mount", "sh", "-ec", script], cwd=work, text=True)
+        node.unpublish(volume)
+        return output.split()
+
+    def read(*names):
+        return "".join(f"cat out/{name} || echo refused; " for name in names)
+
+    os.mkdir(work + "/out")
+    create = ("echo pod > token; echo volume > out/token; ln -s $PWD/token out/absolute; ln -s ../token out/relative; "
+              "ln -s $PWD/out/token out/latest; ln -s ../token out/train/up; ")
+    reads = read("absolute", "relative", "latest", "train/up")
+    assert in_pod({}, create + reads) == in_pod({"allow-external-links": "true"}, reads) == ["pod"] * 2 + ["volume"] * 2
+    assert in_pod({}, reads) == ["refused"] * 2 + ["volume"] * 2
+    assert in_pod({}, read("up"), sub_path="train") == ["refused"]
+
+
 def test_unpublish_waits_for_uploads(node, store):
     volume = node.publish(node.volume({**store.attributes, "writable": "true", "write-back": "true"}, keys("owner"),
                                       claim="runs"))

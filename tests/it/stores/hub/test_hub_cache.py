@@ -14,6 +14,7 @@ from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.kubelet import Node
 from support.loopback import Nodes
 from support.paths import libraries_of, python_of
+from support.planted_links import REFUSED, follow
 from support.upgrade import upgrade
 from support.zcache import settle, wait_for
 
@@ -54,6 +55,15 @@ def test_the_client_finds_each_revision_by_its_name_its_commit_and_main(zc, hub)
     m = zc.mount(sources, "--hub-cache", server=hub, point=point, cache=cache)
     assert dict(zip(expected, find(zc, m, *expected), strict=True)) == expected
     assert all(contents(path) == FILES for path in expected.values() if path.startswith("/"))
+
+
+def test_a_repositorys_link_does_not_lead_to_a_local_file(zc, hub):
+    local = pathlib.Path(zc.work, "local")
+    local.write_bytes(b"local")
+    commit = hub.commit(NAME, FILES | {"in.rclonelink": b"config.json", "out.rclonelink": bytes(local)})
+    for options, expected in ([], REFUSED), (["--allow-external-links"], b"local"):
+        snapshot = zc.mount([SOURCE], "--hub-cache", *options, server=hub).join(DIRECTORY, "snapshots", commit)
+        assert [follow(snapshot, "in"), follow(snapshot, "out")] == [FILES["config.json"], expected]
 
 
 @pytest.mark.sanitized
