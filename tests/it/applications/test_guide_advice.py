@@ -40,10 +40,10 @@ def start_version(directory):
     return number
 
 
-@pytest.mark.parametrize(("setup", "numbers"), [("separate", [1, 1]), ("minimal", [1, 2]), ("cluster", [1, 2])])
+@pytest.mark.parametrize(("setup", "numbers"), [("separate", [1, 1]), ("default", [1, 2]), ("cluster", [1, 2])])
 def test_the_jobs_of_a_sweep_see_each_others_names(zc, bucket, setup, numbers):
     bucket.put("logs/version_0/metrics.csv", b"loss\n")
-    options = ["--metadata-ttl", "minimal" if setup == "minimal" else "1h"]
+    options = [] if setup == "default" else ["--metadata-ttl", "1h"]
     if setup == "cluster":
         nodes = Nodes(zc)
         mounts = [nodes.start(i, f"s3://{bucket.name}", "--writable", *options, server=bucket.proxy) for i in (1, 2)]
@@ -88,3 +88,27 @@ def test_a_shared_log_expires_the_listings_of_a_data_set_only_in_the_same_source
     bucket.put("log.1", b"rotated")
     assert log.with_suffix(".1").read_bytes() == b"rotated"
     assert (listings_of_an_epoch() == 0) == separate
+
+
+@pytest.mark.parametrize("trainer_options", [[], ["--write-back"]], ids=" ".join)
+@pytest.mark.parametrize("worker", ["writable", "cluster", "read-only", "refreshed"])
+def test_a_job_hands_its_weights_to_another(zc, bucket, idle_clock, worker, trainer_options):
+    [command] = [block for block in Guide("training").blocks("commands") if "/mnt/runs" in block]
+    option = re.search(r"zcache mount (.*) s3://", command)[1].split()
+    url = f"s3://{bucket.name}"
+    if worker == "cluster":
+        nodes = Nodes(zc)
+        mounts = [nodes.start(i, url, "--writable", *trainer_options, server=bucket.proxy) for i in (1, 2)]
+        nodes.meet(*mounts)
+    else:
+        options = {"writable": ["--writable"], "read-only": option, "refreshed": []}[worker]
+        mounts = [bucket.mount(*trainer_options), zc.mount(url, *options, server=bucket.proxy)]
+    saved, loaded = (Path(m, "latest") for m in mounts)
+    for step in "123":
+        saved.mkdir(exist_ok=True)
+        for name in "weights", f"state-{step}":
+            (saved / f"{name}.tmp").write_text(step)
+            (saved / f"{name}.tmp").replace(saved / name)
+        if worker == "refreshed":
+            zc.ok("refresh", mounts[1])
+        assert (loaded / "weights").read_text() == step and sorted(os.listdir(loaded)) == sorted(os.listdir(saved))

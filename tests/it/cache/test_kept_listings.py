@@ -3,6 +3,7 @@
 
 import contextlib
 import functools
+import json
 import os
 import subprocess
 import threading
@@ -14,7 +15,7 @@ from servers.filterproxy import FilterProxy, Rejection
 from support.differential.history import FAILED, History, observe
 from support.filtered_bucket import Bucket
 from support.gateway import Gateway
-from support.releases import RELEASE_0_9, release_binary
+from support.releases import RELEASE_0_9, RELEASE_0_10, release_binary
 from support.upgrade import upgrade
 
 
@@ -56,21 +57,34 @@ def bucket(zc, stores, new_bucket):
         yield Bucket(zc, server, new_bucket(server, {"log": b"1", "other": b"old"}), proxy)
 
 
-def lose_listing_in_outage(bucket, m):
+def lose_listing_in_outage(bucket, m, path="other"):
     """A read of a file that another client has replaced leaves the directory without a listing in memory."""
     bucket.put("other", b"replaced")
     bucket.proxy.filter = lambda request: Rejection(400, "Broken") if request.operation != "GetObject" else None
     with pytest.raises(OSError, match="Stale|Input/output"):
-        m.read("other")
+        m.read(path)
 
 
-def test_a_kept_listing_that_has_the_mounts_changes_is_served(zc, bucket):
-    m = bucket.mount("--metadata-ttl", "1h", "--prefetch", "off", keep=True)
-    os.mkdir(m.join("new"))
-    zc.ok("refresh", m.path)
-    assert sorted(os.listdir(m.path)) == ["log", "new", "other"]
+def test_a_kept_listing_replaces_one_that_is_lost_in_an_outage(zc, bucket):
+    m = zc.mount(f"s3://{bucket.name}", "--metadata-ttl", "1h", "--prefetch", "off", server=bucket.proxy, keep=True)
+    assert sorted(os.listdir(m.path)) == ["log", "other"]
     lose_listing_in_outage(bucket, m)
-    assert sorted(os.listdir(m.path)) == ["log", "new", "other"]
+    assert sorted(os.listdir(m.path)) == ["log", "other"]
+
+
+def test_a_writer_that_is_added_later_outdates_the_kept_listings_of_its_alias(zc, bucket):
+    url = f"s3://{bucket.name}"
+    m = zc.mount([f"/all={url}", f"/far=file://{zc.work}/logs"], "--writable=/far", "--metadata-ttl", "1h", "--prefetch", "off",
+                 server=bucket.proxy, keep=True)
+    assert sorted(os.listdir(m.join("all"))) == ["log", "other"]
+    zc.ok("source", "add", "--writable", m.path, f"/run={url}/run")
+    Path(m.join("run/new")).write_bytes(b"new")
+    assert sorted(os.listdir(m.join("all"))) == ["log", "other", "run"]
+    Path(m.join("run/new")).unlink()
+    os.stat(m.join("all/other"))
+    lose_listing_in_outage(bucket, m, "all/other")
+    with pytest.raises(OSError, match="Input/output"):
+        os.listdir(m.join("all"))
 
 
 @pytest.mark.parametrize("mode, content", [("wb", b"2"), ("ab", b"12"), ("r+b", b"2")])
@@ -105,7 +119,7 @@ CHANGES = {
 
 
 class UsedNode:
-    """A node whose kept cache has the listings and files of TREE."""
+    """A node whose kept cache has the listings and files of TREE, and that has then mounted it with `options`."""
 
     def __init__(self, zc, bucket, options=("--writable",)):
         self.zc, self.bucket, self.history = zc, bucket, History()
@@ -113,8 +127,11 @@ class UsedNode:
             bucket.put(key, data + key.encode())
         self.record()
         self.point, self.cache = zc.place()
-        self.m = self.mount(*options)
+        self.m = self.mount()
         assert self.faults(in_outage=False) == []
+        if options:
+            self.remount(*options)
+            assert self.faults(in_outage=False) == []
 
     def mount(self, *options, keep=True, prefix=""):
         m = self.zc.mount(f"s3://{self.bucket.name}{prefix}", "--metadata-ttl", "1h", "--cache-name", "node", *options,
@@ -150,7 +167,48 @@ def test_the_next_mount_has_no_listing_from_before_a_change(zc, bucket, change):
         os.listdir(node.m.join("run"))
     node.remount()
     assert node.faults() == []
-    assert node.seen["/data/image"] is not FAILED
+
+
+def test_a_data_set_keeps_its_listings_beside_a_writable_source(zc, bucket):
+    for key, data in TREE.items():
+        bucket.put(key, data)
+    url, (point, cache) = f"s3://{bucket.name}", zc.place()
+    for in_outage in False, True:
+        m = zc.mount([f"/data={url}/data", f"/out={url}/run"], "--frozen=/data", "--writable=/out", server=bucket.proxy,
+                     point=point, cache=cache, keep=True)
+        Path(m.join("out/log")).write_bytes(b"new")
+        bucket.proxy.filter = lambda request, fails=in_outage: Rejection(400, "Broken") if fails else None
+        assert observe(m.join("data"), "") == {"/image": b"old"}
+        bucket.reject(None)
+        assert m.umount().returncode == 0
+    [record] = Path(cache).glob("*/listed.sources")
+    [(location, since_ns)] = json.loads(record.read_text()).items()
+    assert location.endswith(f" {url}/data") and since_ns == 0
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"": "0"}', '{"": 0', None])
+def test_a_damaged_record_of_sources_withholds_the_listings(zc, bucket, text):
+    node = UsedNode(zc, bucket, options=())
+    assert node.m.umount().returncode == 0
+    [record] = Path(node.cache).glob("*/listed.sources")
+    if text is not None:
+        record.write_text(text)
+    node.m = node.mount()
+    assert node.faults() == [] and (FAILED in node.seen.values()) == (text is not None)
+
+
+@pytest.mark.parametrize("options", [[], ["--writable"]], ids=["read-only", "writable"])
+def test_the_listings_of_release_0_10_are_used_unless_its_cache_has_had_a_writer(zc, bucket, options):
+    binary, zc.binary = zc.binary, release_binary(RELEASE_0_10)
+    node = UsedNode(zc, bucket, options)
+    if options:
+        node.change("create")
+    zc.binary = binary
+    node.remount()
+    assert node.faults() == [] and (FAILED in node.seen.values()) == bool(options)
+    assert node.faults(in_outage=False) == []
+    node.remount()
+    assert node.faults() == [] and FAILED not in node.seen.values()
 
 
 @pytest.mark.parametrize("options, settings, run", [
@@ -185,7 +243,7 @@ def test_a_change_without_a_file_outdates_a_listing(zc, bucket, change):
     node = UsedNode(zc, bucket)
     change(node.m.join("run/name"))
     node.remount()
-    assert node.faults() == [] and node.seen["/run"] is FAILED
+    assert node.faults() == [] and node.seen == {"": FAILED}
 
 
 @pytest.mark.parametrize("key", ["run/log", "run/a/b/new"])
@@ -227,9 +285,9 @@ def test_a_change_outdates_a_listing_across_an_upgrade(zc, bucket, release):
 def test_a_listing_from_after_a_change_serves_the_next_mount(zc, bucket):
     node = UsedNode(zc, bucket)
     node.change("replace_directory")
-    node.remount("--writable")
+    node.remount()
     assert node.faults(in_outage=False) == []
-    node.remount("--writable")
+    node.remount()
     assert node.faults() == [] and FAILED not in node.seen.values()
 
 

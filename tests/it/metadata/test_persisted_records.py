@@ -65,7 +65,7 @@ def is_stored_as_executable(zc, store, name):
 def test_rsync_transfers_only_files_whose_mode_has_changed(zc, store, tmp_path, options):
     def rsync():
         """Runs in a new mount, and returns the requests for files."""
-        m = mount(zc, store, *options)
+        m = mount(zc, store, "--metadata-ttl", "1h", *options)
         before = len(store.requests)
         subprocess.run(["rsync", "-a", f"{tmp_path}/", m.join("tree")], check=True)
         assert all(os.stat(m.join("tree", p.name)).st_mode == p.stat().st_mode for p in tmp_path.iterdir())

@@ -43,6 +43,11 @@ def test_files(zc, work, scene):
     record_files(zc, work, scene, with_files=True)
 
 
+def test_close_to_open(zc, work, scene):
+    record(zc.mount(fill(work, SCENE)[0], "--writable"), scene)
+    check(scene, "vfs.source.close_to_open")
+
+
 def test_gateways(zc, work, scene):
     """Both gateways, the access log, a partly cached file, a stale file, and a directory that is not in order."""
     source, _ = fill(work, {**SCENE, "stale": 20 << 20})

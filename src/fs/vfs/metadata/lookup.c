@@ -10,7 +10,7 @@
  * background listing is started or continued for later lookups.
  *
  * In a close-to-open source, an application's lookup needs a request that is sent after its call
- * began. A known file is queried alone, and any other name is sought in a listing if the directory is
+ * began. A known file or directory is queried alone, and any other name is sought in a listing if the directory is
  * small. Only files that this mount is writing, scans (scan.h) and the directories of minimal_ttl.h
  * are answered from the table.
  */
@@ -376,7 +376,8 @@ static enum lookup_strategy lookup_strategy_current(struct lookup *l, uint32_t s
     if (vfs_scan_needs_listing(d, shown, l->thread))
         return d->live > VFS_BIG_DIR ? LOOKUP_BOTH : LOOKUP_LIST;
     l->wait.brief = true;
-    bool lists = !l->stat.version && d->src->pages_cheap && d->live <= VFS_LOOKUP_LISTS_DIR;
+    bool known = vfs_dir_find(d, l->name) != UINT32_MAX;
+    bool lists = !known && d->src->pages_cheap && d->live <= VFS_LOOKUP_LISTS_DIR;
     return lists ? LOOKUP_LIST : LOOKUP_SINGLE;
 }
 

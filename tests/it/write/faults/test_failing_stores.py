@@ -101,10 +101,11 @@ def test_close_times_out_if_the_store_does_not_respond(zc, proxy, new_bucket):
     m = zc.mount(f"s3://{bucket}", "--writable", "--write-timeout", "3s",
                  env={**server.env(), "AWS_ENDPOINT_URL": p.url})
     assert os.listdir(m) == ["there"]
+    opened = open(m.join("f"), "wb")
     p.fault("silent")
     with no_timer_of(30):
-        with pytest.raises(OSError) as e:
-            write(m.join("f"), data)
+        with pytest.raises(OSError) as e, opened:
+            opened.write(data)
         assert e.value.errno == errno.EIO
     [file] = json.loads(zc.ok("staged", "list", "--json", m).stdout)["files"]
     assert file["path"] == "f"

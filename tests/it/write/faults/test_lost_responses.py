@@ -141,10 +141,11 @@ def test_a_rename_after_a_lost_response_deletes_the_old_object(zc, proxy, new_bu
                  env={**server.env(), "AWS_ENDPOINT_URL": p.url})
     if former:
         write_file(m.join("f"), b"former")
+    file = open(m.join("f"), "wb")
     p.fault("lose", 1, 1, f"PUT /{bucket}/f")
     p.fault("slowdown", 1, 0, f"HEAD /{bucket}/f")
-    with pytest.raises(OSError):
-        write_file(m.join("f"), b"new")
+    with pytest.raises(OSError), file:
+        file.write(b"new")
     assert client.get_object(Bucket=bucket, Key="f")["Body"].read() == b"new"
     p.clear()
     os.rename(m.join("f"), m.join("g"))

@@ -42,11 +42,12 @@ def test_files_that_an_outage_left_unsent_can_be_retried_saved_or_dropped(zc, ow
     bucket, data = new_bucket(own_server, {"there": b"x"}), make_bytes(300_000, 1)
     m = zc.mount(f"s3://{bucket}", "--writable", "--write-timeout", "2s", server=own_server)
     assert os.listdir(m) == ["there"]
+    opened = [open(m.join(name), "wb") for name in "abc"]
     own_server.kill()
     try:
-        for name in "abc":
-            with pytest.raises(OSError) as e:
-                write(m.join(name), data)
+        for file in opened:
+            with pytest.raises(OSError) as e, file:
+                file.write(data)
             assert e.value.errno == errno.EIO
         files = staged(zc, m)
         assert sorted(files) == ["a", "b", "c"] and m.status()["stage"]["unsent"] == 3
@@ -165,10 +166,11 @@ def test_a_daemon_that_stops_during_an_outage_leaves_its_files_to_the_next_mount
     m = zc.mount(f"s3://{bucket}", "--writable", "--write-timeout", "2s", server=own_server,
                  foreground=end is end_by_signal)
     assert os.listdir(m) == ["there"]
+    opened = [open(m.join(name), "wb") for name in "ab"]
     own_server.kill()
-    for name in "ab":
-        with pytest.raises(OSError):
-            write(m.join(name), data)
+    for file in opened:
+        with pytest.raises(OSError), file:
+            file.write(data)
     end(zc, m)
     wait_for(lambda: not alive(m.pid))
     m.over = True
