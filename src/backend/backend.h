@@ -30,6 +30,8 @@
  *   -ENOSPC, -EDQUOT, -EFBIG, -EROFS   the store is full, or does not accept the file
  *   -ENOTSUP     the store does not support the operation
  *   -EOWNERDEAD  the caller is gone, and the store has a newer version (struct zc_requester)
+ *   -EUCLEAN     the directory is incomplete, because a rename to it has stalled
+ *   -ERESTART    a listing must start again from its first page (layers/rename_wait.c)
  *   -ECANCELED   the request was cancelled
  *   -EIO         any other failure
  */
@@ -117,7 +119,7 @@ enum zc_op {
     ZC_OP_GET,
     /* Returns the attributes of the file that a write would replace, and its mark if the store
      * keeps marks (traits.marks). -ENOENT if there is no such file. `version` is only compared, for
-     * result.same, and may be NULL. Only writable stores have this operation.
+     * result.same, and may be NULL. Only flat and writable stores have this operation.
      *
      * Arguments: version
      * Results:   attr, class, text, mark, about, clock_lead_ns, same */
@@ -210,7 +212,7 @@ enum zc_op {
      *
      * Arguments: kind, to, moved, old_names
      *            for a file: version, no_replace
-     *            for a directory: resumes, shown_mtime_ns, copied, subdirs
+     *            for a directory: resumes, shown_mtime_ns, copied, subdirs, found_lock
      * Results:   for a file: attr, same */
     ZC_OP_RENAME,
     /* Copies the file `source` to `path`. -ESTALE: the source does not have `version`. -EPERM: the
@@ -295,6 +297,12 @@ struct zc_copied {
    is the old path. Calls never overlap. */
 struct zc_subdirs {
     void (*fn)(struct zc_subdirs *, const char *path);
+};
+
+/* Callback for the lock object of another rename (rename_locks.h), before a directory rename fails
+   because of it: with -EEXIST if the lock is in its target, and with -EBUSY if it is in its source. */
+struct zc_found_lock {
+    void (*fn)(struct zc_found_lock *, const char *path);
 };
 
 /* Callback for each file whose old name stays although its rename succeeds, because a store without
@@ -484,6 +492,8 @@ struct zc_req {
     struct zc_subdirs *subdirs;     /* RENAME of a directory; may be NULL */
     struct zc_about *about;         /* GET, PUT; may be NULL */
     struct zc_latest *latest;       /* PUT, APPEND; may be NULL */
+
+    struct zc_found_lock *found_lock; /* RENAME of a directory; may be NULL */
 
     /* LIST: while this is false, other queued requests of the same priority go first. NULL:
      * true. */

@@ -33,9 +33,10 @@ struct zc_daemon_source {
     struct zc_backend *lazy;  /* the wrapper of lazy_probe.h; NULL if the store was probed */
     struct zc_backend *meter; /* the innermost backend wrapper; see meter.h */
     struct zc_backend *be;    /* the backend including its retry wrapper */
-    /* the backend that the vfs uses: `be`, or the peer wrapper around it */
+    /* the backend that the vfs uses: `be`, or the outermost wrapper around it */
     struct zc_backend *top;
-    char *identity;    /* the key under which the source's data is cached */
+    struct zc_rename_locks *rename_locks; /* see rename_wait.h; may be NULL */
+    char *identity;                       /* the key under which the source's data is cached */
     char *credentials; /* zc_source_credentials; NULL for the source at the root */
     /* the identity that the first release used, if it differs; else NULL */
     char *legacy_identity;

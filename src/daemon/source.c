@@ -18,6 +18,7 @@
 #include "daemon/locks.h"
 #include "daemon/sources/manifest_loader.h"
 #include "daemon/status/meter.h"
+#include "daemon/sources/rename_wait.h"
 #include "daemon/sources/source_record.h"
 #include "daemon/staging/staged.h"
 #include "daemon/staging/staging_dir.h"
@@ -25,6 +26,7 @@
 
 #include "backend/layers/layers.h"
 #include "backend/manifest.h"
+#include "backend/rename_locks.h"
 #include "base/log.h"
 #include "base/text.h"
 #include "cluster/peer/reuse/reuse.h"
@@ -319,6 +321,7 @@ void zc_daemon_source_close(struct zc_daemon_source *s)
         zc_backend_free(s->refs_be);
     if (s->net)
         zc_net_free(s->net);
+    zc_rename_locks_unref(s->rename_locks);
     free(s->root);
     free(s->identity);
     free(s->credentials);
@@ -383,7 +386,7 @@ static int source_connect(struct zc_daemon *d, struct zc_daemon_source *s, struc
     const struct zc_reuse_source reuse = {d->reuse, d->peer, s->identity};
     if (d->reuse && zc_reuse_wrap(&reuse, &s->be) < 0)
         return zc_error_set(err, -ENOMEM, "no memory");
-    if (d->peer && source_join_cluster(d, s) < 0)
+    if ((d->peer && source_join_cluster(d, s) < 0) || zc_rename_wait_wrap(s) < 0)
         return zc_error_set(err, -ENOMEM, "no memory");
     zc_layers_log(s->top ? s->top : s->be);
     zc_manifest_loader_start(s);
@@ -406,6 +409,7 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
         .tenant_len = s->be->tenant ? strlen(o->cache_scope) + strlen("[] ") : 0,
         .location = location,
         .changes = d->peer ? zc_peer_change_times(d->peer) : NULL,
+        .rename_locks = s->rename_locks,
         .mtimes = d->peer ? zc_peer_mtimes(d->peer) : NULL,
         .announce_dir_time = d->peer ? zc_peer_announce_dir_time : NULL,
         .announce_user = d->peer,

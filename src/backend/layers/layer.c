@@ -35,6 +35,8 @@ void zc_layer_unref(struct zc_layer_req *req)
     struct zc_layer *layer = req->layer;
     if (atomic_fetch_sub(&req->refs, 1) != 1)
         return;
+    if (layer->ops->release)
+        layer->ops->release(req);
     free(req);
     zc_layer_release(layer);
 }

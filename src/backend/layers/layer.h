@@ -43,6 +43,8 @@ struct zc_layer_ops {
     void (*cancel)(struct zc_layer_req *);
     void (*promote)(struct zc_layer_req *);
     void (*recall)(struct zc_layer_req *);
+    /* Frees the resources of the per-request struct, just before the struct itself. */
+    void (*release)(struct zc_layer_req *);
     /* Probes the store. The default is zc_backend_probe(inner, err). */
     int (*probe)(struct zc_layer *, struct zc_error *err);
     /* Ends the requests that the wrapper has started itself, before `inner` is freed. May block. */

@@ -8,6 +8,7 @@
 #include "base/wait.h"
 
 struct zc_net;
+struct zc_rename_locks;
 
 /* Logs the names of the wrappers of `be` at the debug level, from the outermost to the innermost. */
 void zc_layers_log(struct zc_backend *be);
@@ -101,6 +102,24 @@ struct zc_move_progress {
  * around one. Any thread may call this. */
 void zc_move_each_rename(struct zc_backend *be,
                          void (*fn)(void *user, const struct zc_move_progress *), void *user);
+
+/* The callbacks run without locks, during a request that the wrapper handles, and must not block. */
+struct zc_rename_wait_config {
+    struct zc_rename_locks *locks; /* the wrapper takes a reference */
+    bool writable;                 /* LIST and STAT succeed below a stalled rename */
+    /* A listing of `path` has found a lock with this time, in or above that directory. */
+    void (*delayed)(void *user, const char *path, int64_t lock_mtime_ns);
+    /* The rename to `dir` has stalled. Called at most once per ZC_RENAME_STALL_NS. */
+    void (*stalled)(void *user, const char *dir);
+    /* The lock of `dir` is gone. */
+    void (*ended)(void *user, const char *dir, bool had_stalled);
+    void *user;
+};
+/* Creates the wrapper that waits for the directory renames of other mounts (rename_wait.c), for a flat
+ * store. A request's deadline restarts after such a wait. A recursive listing omits the children that
+ * contain a lock. */
+int zc_rename_wait_new(struct zc_backend *inner, struct zc_net *net,
+                       const struct zc_rename_wait_config *cfg, struct zc_backend **out);
 
 /* Creates the wrapper that protects newer versions from the writes of callers that are gone
  * (orphan.c). It checks each attempt just before it is sent, so it belongs inside the limit wrapper. */

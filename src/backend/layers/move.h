@@ -5,6 +5,7 @@
  *
  *     move_request.c     sub-requests
  *     copy.c         the copy of one file
+ *     move_renewal.c the renewal of a directory rename's lock object
  *     move_target.c  exclusive creation of a directory name
  *     move_tree.c    the rename of a directory
  *     move.c         the layer itself, and the rename of a file
@@ -18,8 +19,11 @@
 #include "backend/layers/layer.h"
 #include "backend/paging.h"
 #include "backend/layers/layers.h"
+#include "backend/rename_locks.h"
 
 #include "base/list.h"
+
+#include <string.h>
 
 /* Concurrent items of a loop whose data may pass through this machine, such as a file's parts. */
 #define MOVE_WIDTH 16U
@@ -43,11 +47,15 @@ struct move_sub {
     struct move *m;
     move_fn *done;
     void *arg;
+    bool aside; /* see move_submit_aside */
     struct zc_req req;
 };
 /* Sends a copy of `req` as a sub-request; its strings must stay valid until `done`. The lower
  * layers retry it within the timeouts of the original request. */
 void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *arg);
+/* The same for a request that is no step of the move. It has its own stall_ns, and neither its error
+ * nor its progress counts as that of the move. */
+void move_submit_aside(struct move *m, const struct zc_req *req, move_fn *done, void *arg);
 
 /* A parallel loop over n work items. The loops of a directory rename stay within its share of
  * the connections. */
@@ -104,9 +112,30 @@ struct move_copy {
 };
 void move_copy(struct move_copy *c);
 
-/* ---- move_target.c ---- */
+/* ---- move_renewal.c ---- */
 
 typedef void move_step_fn(struct move *m, int err);
+
+struct move_renewal {
+    bool started;
+    _Atomic bool lost; /* the lock has been deleted, or replaced by that of another rename */
+    _Atomic int64_t confirmed_ns, confirmed_wall_ns; /* when the store last had the lock */
+    /* Under the layer's lock. While `running`, the renewal owns the lock's version in move_target. */
+    bool running, stopped;
+    move_step_fn *then; /* the step that waits for the running renewal, or NULL */
+    int then_err;
+};
+/* Starts to renew the lock periodically. A resumed rename first renews or creates it, and sets `lost`
+ * if another rename has it. */
+void move_renewal_start(struct move *m, move_step_fn *done);
+/* Ends the renewals, and calls done(m, err) once none is running. */
+void move_renewal_stop(struct move *m, move_step_fn *done, int err);
+/* Returns true if the rename has a lock that it could not renew for long. */
+bool move_renewal_is_overdue(const struct move *m);
+/* Looks at the lock, and either confirms it or sets `lost`. */
+void move_renewal_check(struct move *m, move_step_fn *done);
+
+/* ---- move_target.c ---- */
 
 /* The directory name that a mkdir or a directory rename creates. */
 struct move_target {
@@ -119,6 +148,7 @@ struct move_target {
     bool replaces_marker; /* the source's marker has content, so its copy will erase the mark */
     bool lock_is_proof;   /* the lock object, not the marker, carries the rename's mark */
     bool claimed;         /* this rename owns the target and may copy keys into it */
+    int text_fd;          /* the content that is being written to the lock object */
     move_step_fn *done;   /* callback of the step in progress */
 };
 /* Runs an exclusive MKDIR and completes the caller's request. */
@@ -135,8 +165,6 @@ void move_target_verify(struct move *m, move_step_fn *done);
 void move_target_unlock(struct move *m, move_step_fn *done);
 /* After a failed rename: removes the marker if the rename created it, then unlocks. */
 void move_target_undo(struct move *m, move_step_fn *done);
-/* Returns true if the key is the lock object of a directory rename. */
-bool move_is_lock_key(const char *key);
 
 /* ---- one rename, copy, attribute change or exclusive mkdir ---- */
 
@@ -158,6 +186,7 @@ struct move {
     bool relayed;                     /* a file has passed through this machine; likewise */
     size_t n_large;                   /* files above traits.put_size_max that this round copies */
     struct move_target target;
+    struct move_renewal renewal;
     struct move_each each;
     struct move_key *keys; /* every key seen so far; the first `sorted` are ordered by name */
     size_t n_keys, sorted, room;
@@ -179,6 +208,22 @@ static inline struct move_layer *move_layer_of(const struct move *m)
 static inline pthread_mutex_t *move_lock(struct move *m)
 {
     return &m->base.layer->lock;
+}
+
+/* Generates the mark for a write of the lock object. Only a proof has the rename's own mark. */
+static inline void move_lock_mark(const struct move *m, char out[ZC_MARK_BYTES])
+{
+    if (m->target.lock_is_proof)
+        strcpy(out, m->base.in.mark);
+    else
+        zc_mark_new(m->base.in.mark, out);
+}
+
+/* Tells the caller that the rename is going to fail because of the lock object at `path`. */
+static inline void move_report_lock(const struct move *m, const char *path)
+{
+    if (m->base.in.found_lock)
+        m->base.in.found_lock->fn(m->base.in.found_lock, path);
 }
 
 /* Completes the caller's request. */

@@ -14,14 +14,15 @@ static void sub_done(struct zc_req *req, int err)
     pthread_mutex_lock(move_lock(s->m));
     zc_list_del(&s->link);
     s->m->n_subs--;
-    if (err < 0)
+    if (err < 0 && !s->aside)
         s->m->why = req->err;
     pthread_mutex_unlock(move_lock(s->m));
     s->done(s->arg, req, err);
     free(s);
 }
 
-void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *arg)
+static void sub_submit(struct move *m, const struct zc_req *req, bool aside, move_fn *done,
+                       void *arg)
 {
     const struct zc_req *in = &m->base.in;
     struct move_sub *s = calloc(1, sizeof(*s));
@@ -29,11 +30,13 @@ void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *
         done(arg, &(struct zc_req){0}, -ENOMEM);
         return;
     }
-    *s = (struct move_sub){.m = m, .done = done, .arg = arg, .req = *req};
+    *s = (struct move_sub){.m = m, .done = done, .arg = arg, .aside = aside, .req = *req};
     s->req.prio = in->prio;
-    s->req.stall_ns = in->stall_ns;
-    s->req.deadline_ns = in->deadline_ns;
-    s->req.caller = in->caller;
+    if (!aside) {
+        s->req.stall_ns = in->stall_ns;
+        s->req.deadline_ns = in->deadline_ns;
+        s->req.caller = in->caller;
+    }
     s->req.done = sub_done;
     pthread_mutex_lock(move_lock(m));
     zc_list_push_back(&m->subs, &s->link);
@@ -41,6 +44,16 @@ void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *
     atomic_store(&s->req.cancelled, atomic_load(&in->cancelled));
     pthread_mutex_unlock(move_lock(m));
     zc_backend_submit(m->base.layer->inner, &s->req);
+}
+
+void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *arg)
+{
+    sub_submit(m, req, false, done, arg);
+}
+
+void move_submit_aside(struct move *m, const struct zc_req *req, move_fn *done, void *arg)
+{
+    sub_submit(m, req, true, done, arg);
 }
 
 /* Returns how many sub-requests all directory renames together may have in flight. They have the

@@ -17,6 +17,9 @@
  *
  * Some stores drop the metadata of markers (SeaweedFS). There the mark is written to the lock object
  * instead, which then stays until the old keys are removed.
+ *
+ * Other mounts do not read a directory that has a lock (rename_wait.c). If the store refuses to delete
+ * the lock of a complete directory, the rename therefore gives it content, which releases it.
  */
 #include "backend/layers/move.h"
 
@@ -25,19 +28,14 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/mman.h>
 
-#define TARGET_LOCK_NAME ".zcache-rename"
-
-bool move_is_lock_key(const char *key)
-{
-    const char *slash = strrchr(key, '/');
-    return strcmp(slash ? slash + 1 : key, TARGET_LOCK_NAME) == 0;
-}
+#define TARGET_RELEASED_TEXT "The rename to this directory is complete. Delete this file.\n"
 
 int move_target_init(struct move *m, const char *dir)
 {
     m->target.marker_path = zc_text_format("%s/", dir);
-    m->target.lock_path = zc_text_format("%s/%s", dir, TARGET_LOCK_NAME);
+    m->target.lock_path = zc_text_format("%s/%s", dir, ZC_RENAME_LOCK);
     return m->target.marker_path && m->target.lock_path ? 0 : -ENOMEM;
 }
 
@@ -138,7 +136,7 @@ static void claim_listed(void *arg, struct zc_req *req, int err)
         const char *name = req->result.keys[i].name;
         if (!name[0])
             has_marker = true;
-        else if (strcmp(name, TARGET_LOCK_NAME) != 0)
+        else if (strcmp(name, ZC_RENAME_LOCK) != 0)
             err = -EEXIST;
     }
     if (err == 0 && has_marker && in->no_replace)
@@ -159,6 +157,8 @@ static void claim_locked(void *arg, struct zc_req *req, int err)
 {
     struct move *m = arg;
     m->target.locked = err == 0 || req->lost;
+    if (err == -EEXIST)
+        move_report_lock(m, m->target.lock_path);
     if (err < 0) {
         m->target.done(m, err);
         return;
@@ -171,7 +171,7 @@ static void claim_locked(void *arg, struct zc_req *req, int err)
 void move_target_claim(struct move *m, move_step_fn *done)
 {
     struct zc_req put = create_request(m->target.lock_path);
-    zc_mark_new(m->base.in.mark, put.mark);
+    move_lock_mark(m, put.mark);
     m->target.done = done;
     move_submit(m, &put, claim_locked, m);
 }
@@ -204,35 +204,75 @@ void move_target_verify(struct move *m, move_step_fn *done)
 
 /* ---- releasing it ---- */
 
+static void unlock_overwritten(void *arg, struct zc_req *req, int err)
+{
+    struct move *m = arg;
+    close(m->target.text_fd);
+    m->target.done(m, err == -ECANCELED ? err : 0);
+}
+
+/* Releases a lock that cannot be deleted, by giving it content. */
+static void unlock_overwrite(struct move *m)
+{
+    struct move_target *t = &m->target;
+    zc_autoclose int fd = memfd_create("lock", MFD_CLOEXEC);
+    struct zc_req put = {.op = ZC_OP_PUT,
+                         .path = t->lock_path,
+                         .version =
+                             t->lock_confirmed && t->lock_version[0] ? t->lock_version : NULL,
+                         .fd = fd,
+                         .len = strlen(TARGET_RELEASED_TEXT),
+                         .stall_ns = ZC_RENAME_RENEW_NS};
+    if (fd < 0 || write(fd, TARGET_RELEASED_TEXT, put.len) != (ssize_t)put.len) {
+        t->done(m, 0);
+        return;
+    }
+    t->text_fd = zc_steal_fd(&fd);
+    move_lock_mark(m, put.mark);
+    move_submit_aside(m, &put, unlock_overwritten, m);
+}
+
 static void unlock_done(void *arg, struct zc_req *req, int err)
 {
     struct move *m = arg;
     struct zc_old_names *old_names = m->base.in.old_names;
-    if (err < 0 && err != -ECANCELED && err != -ESTALE) {
-        zc_warn("%s/%s: cannot remove the lock object of a directory rename: %s; delete it",
-                m->base.layer->be.url, m->target.lock_path, strerror(-err));
-        /* To applications, the lock is one more file that should not be there. */
-        if (old_names && m->target.claimed && !m->failed)
-            old_names->fn(old_names, m->target.lock_path, "");
+    if (err == 0 || err == -ECANCELED || err == -ESTALE) {
+        m->target.done(m, err == -ECANCELED ? err : 0);
+        return;
     }
-    m->target.done(m, err == -ECANCELED ? err : 0);
+    zc_warn("%s/%s: cannot remove the lock object of a directory rename: %s; delete it",
+            m->base.layer->be.url, m->target.lock_path, strerror(-err));
+    if (!m->target.claimed || m->failed) {
+        m->target.done(m, 0);
+        return;
+    }
+    /* To applications, the lock is one more file that should not be there. */
+    if (old_names)
+        old_names->fn(old_names, m->target.lock_path, "");
+    unlock_overwrite(m);
 }
 
-void move_target_unlock(struct move *m, move_step_fn *done)
+static void unlock_send(struct move *m, int err)
 {
     struct move_target *t = &m->target;
     struct zc_req req = {.op = ZC_OP_REMOVE, .path = t->lock_path};
-    t->done = done;
-    if (!t->locked) {
-        done(m, 0);
+    bool locked = t->locked && !m->renewal.lost;
+    t->locked = false;
+    if (!locked) {
+        t->done(m, 0);
         return;
     }
-    t->locked = false;
     if (!t->lock_confirmed) /* another rename may own the lock: compare the mark first */
         memcpy(req.mark, m->base.in.mark, ZC_MARK_TOKEN);
     else if (t->lock_version[0])
         req.version = t->lock_version;
     move_submit(m, &req, unlock_done, m);
+}
+
+void move_target_unlock(struct move *m, move_step_fn *done)
+{
+    m->target.done = done;
+    move_renewal_stop(m, unlock_send, 0);
 }
 
 static void undo_marker_removed(void *arg, struct zc_req *req, int err)
@@ -246,7 +286,7 @@ void move_target_undo(struct move *m, move_step_fn *done)
     /* The marker goes first. Once the lock is gone, it may belong to the next rename. */
     const struct zc_req req = {.op = ZC_OP_REMOVE, .path = m->target.marker_path};
     m->target.done = done;
-    if (m->target.created_marker)
+    if (m->target.created_marker && !m->renewal.lost)
         move_submit(m, &req, undo_marker_removed, m);
     else
         move_target_unlock(m, done);

@@ -31,7 +31,8 @@
 /* The share of the memory target for each key. The map needs a sixth of that, and callers as much
  * again if the copies get new versions. */
 #define TREE_TARGET_PER_KEY (2 * ZC_KIB)
-#define TREE_ROUNDS 100 /* maximum rounds of copying while other machines keep writing */
+#define TREE_TARGET_KEYS 16 /* of a target that must be empty; a few may precede its lock */
+#define TREE_ROUNDS 100     /* maximum rounds of copying while other machines keep writing */
 
 struct move_key {
     char *name;  /* key relative to the directory */
@@ -113,7 +114,7 @@ static void tree_advance(struct move *m, size_t keys)
     pthread_mutex_unlock(move_lock(m));
 }
 
-static void tree_end(struct move *m, int err)
+static void tree_free(struct move *m, int err)
 {
     pthread_mutex_lock(move_lock(m));
     zc_list_del(&m->link);
@@ -134,6 +135,11 @@ static void tree_end(struct move *m, int err)
     move_end(m, err);
 }
 
+static void tree_end(struct move *m, int err)
+{
+    move_renewal_stop(m, tree_free, err);
+}
+
 /* Runs a loop of removals over the map. */
 static void tree_each(struct move *m, void (*one)(struct move_each *, size_t),
                       void (*all)(struct move_each *))
@@ -146,7 +152,7 @@ static void tree_each(struct move *m, void (*one)(struct move_each *, size_t),
 static const char *key_to_remove(const struct move *m, const struct move_key *k)
 {
     if (m->failed)
-        return k->copied ? k->made : NULL;
+        return k->copied && !m->renewal.lost ? k->made : NULL;
     return k->text;
 }
 
@@ -166,7 +172,7 @@ static void tree_report_old_names(struct move *m)
     const struct zc_req *in = &m->base.in;
     for (size_t i = 0; i < m->n_keys && in->old_names; i++) {
         const struct move_key *k = &m->keys[i];
-        if (!k->stays || key_is_marker(k) || move_is_lock_key(k->name))
+        if (!k->stays || key_is_marker(k) || zc_rename_is_lock_name(k->name))
             continue;
         zc_autofree char *path = key_path(k, in->path);
         in->old_names->fn(in->old_names, path ? path : in->path, k->was ? k->was : "");
@@ -187,6 +193,12 @@ static void tree_fail(struct move *m, int err)
         }
         tree_report_old_names(m);
         move_target_unlock(m, tree_end);
+    } else if (m->renewal.lost && err != -ECANCELED) {
+        tree_end(m, zc_error_set(&m->why, -EIO,
+                                 "%s/%.300s was not renamed, because the lock object %.300s was "
+                                 "deleted meanwhile: the old names stay, and the new directory may "
+                                 "have a part of the files",
+                                 m->base.layer->be.url, in->path, m->target.lock_path));
     } else if (in->resumes || err == -ECANCELED) { /* the next mount resumes the rename */
         tree_end(m, err);
     } else {
@@ -202,7 +214,7 @@ static void tree_fail(struct move *m, int err)
    and the claim of the target has already written the top directory's marker. */
 static bool key_needs_copy(const struct move *m, const struct move_key *k)
 {
-    if (!k->text || move_is_lock_key(k->name) ||
+    if (!k->text || zc_rename_is_lock_name(k->name) ||
         (!k->name[0] && key_is_marker(k) && m->target.claimed))
         return false;
     return !k->copied || strcmp(k->copied, k->text) != 0;
@@ -287,6 +299,10 @@ static void tree_copy(struct move_each *e, size_t i)
 {
     struct move *m = e->m;
     const struct move_key *k = &m->keys[i];
+    if (m->renewal.lost && !m->removes) {
+        move_each_done(e, -EIO);
+        return;
+    }
     struct tree_job *j = key_needs_copy(m, k) ? calloc(1, sizeof(*j)) : NULL;
     if (!j) {
         move_each_done(e, key_needs_copy(m, k) ? -ENOMEM : 0);
@@ -525,13 +541,28 @@ static void tree_moved(void *arg)
     tree_remove_all(m);
 }
 
-/* Continues with the last listing, after the target was claimed or unlocked. */
+/* Continues with the last listing, after a step that concerns the target. */
 static void tree_continue(struct move *m, int err)
 {
     if (err < 0)
         tree_fail(m, err);
     else
         tree_listed(m);
+}
+
+/* Reports a lock object in the source, which is then incomplete. Returns true if there is one. */
+static bool tree_report_source_lock(struct move *m)
+{
+    for (size_t i = 0; i < m->n_keys && m->base.in.found_lock; i++) {
+        const struct move_key *k = &m->keys[i];
+        if (!k->text || !zc_rename_is_lock(k->name, &(struct zc_attr){.size = k->size}))
+            continue;
+        zc_autofree char *path = key_path(k, m->base.in.path);
+        if (path)
+            move_report_lock(m, path);
+        return true;
+    }
+    return false;
 }
 
 static void tree_listed(struct move *m)
@@ -547,15 +578,23 @@ static void tree_listed(struct move *m)
     /* A rename that a previous version began has no mark, and never claimed its target. */
     bool may_copy = m->target.claimed || (in->resumes && !in->mark[0]);
     bool needs_lock = m->target.lock_is_proof ? there > 0 : left && may_copy;
-    if (m->target.locked && !needs_lock) {
+    if (m->renewal.lost && !m->removes) {
+        tree_fail(m, -EIO);
+    } else if (!m->removes && move_renewal_is_overdue(m)) {
+        move_renewal_check(m, tree_continue);
+    } else if (m->target.locked && !needs_lock) {
         move_target_unlock(m, tree_continue);
     } else if (there == 0) {
         tree_end(m, first && !in->resumes ? -ENOENT : 0);
     } else if (!may_copy && in->resumes) {
         tree_end(m, -EEXIST);
+    } else if (!may_copy && tree_report_source_lock(m)) {
+        tree_end(m, -EBUSY);
     } else if (!may_copy) {
         m->target.replaces_marker = !m->keys[0].name[0] && !key_is_marker(&m->keys[0]);
         move_target_claim(m, tree_continue);
+    } else if (m->target.locked && !m->renewal.started) {
+        move_renewal_start(m, tree_continue);
     } else if (left && m->rounds++ >= TREE_ROUNDS) {
         tree_fail(m, -EBUSY);
     } else if (left) {
@@ -642,6 +681,17 @@ static void tree_list(struct move *m)
 
 /* ---- the target ---- */
 
+/* Returns the error for a target that has these keys, after reporting its lock. */
+static int tree_refuse_target(struct move *m, const struct zc_result *page)
+{
+    for (size_t i = 0; i < page->n; i++) {
+        const struct zc_key *k = &page->keys[i];
+        if (!strchr(k->name, '/') && zc_rename_is_lock(k->name, &k->attr))
+            move_report_lock(m, m->target.lock_path);
+    }
+    return -EEXIST;
+}
+
 static void tree_target_page(void *arg, struct zc_req *req, int err)
 {
     struct move *m = arg;
@@ -650,7 +700,7 @@ static void tree_target_page(void *arg, struct zc_req *req, int err)
     if (err == 0 && resumes)
         err = tree_note(m, is, true);
     else if (err == 0 && (is->n > 1 || (is->n == 1 && is->keys[0].name[0])))
-        err = -EEXIST;
+        err = tree_refuse_target(m, is);
     if (err == 0 && resumes)
         err = tree_more(m, req, tree_target_page);
     /* a policy may forbid this listing; EXDEV makes the application copy the files */
@@ -667,7 +717,7 @@ static void tree_target_page(void *arg, struct zc_req *req, int err)
 static void tree_list_target(struct move *m, int err)
 {
     const struct zc_req req = {
-        .op = ZC_OP_KEYS, .path = m->base.in.to, .max = m->base.in.resumes ? 0 : 2};
+        .op = ZC_OP_KEYS, .path = m->base.in.to, .max = m->base.in.resumes ? 0 : TREE_TARGET_KEYS};
     if (err < 0)
         tree_end(m, err);
     else

@@ -13,6 +13,7 @@
  * A multipart upload that replaces a CopyObject drops and adds nothing, or else is declined.
  */
 #include "backend/s3/properties.h"
+#include "backend/rename_locks.h"
 
 #include "base/log.h"
 #include "base/xml.h"
@@ -207,7 +208,7 @@ static void meta_end(struct s3_meta *m, int err)
 static bool meta_is_bookkeeping(const char *key)
 {
     const char *slash = strrchr(key, '/');
-    return slash && (!slash[1] || strcmp(slash + 1, ".zcache-rename") == 0);
+    return slash && (!slash[1] || zc_rename_is_lock_name(key));
 }
 
 static void meta_use_defaults(struct s3_meta *m)

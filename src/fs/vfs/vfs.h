@@ -124,7 +124,8 @@ struct zc_vfs_source_config {
     const char *location;
     /* Receives the changes that outdate shared listings, and outlives the vfs; may be NULL. */
     struct zc_change_times *changes;
-    struct zc_shared_mtimes *mtimes; /* the times on which the cluster agrees, or NULL */
+    struct zc_rename_locks *rename_locks; /* of `be`, or NULL; the source takes a reference */
+    struct zc_shared_mtimes *mtimes;      /* the times on which the cluster agrees, or NULL */
     /* Gives the cluster a time that an application has set on a directory, with its key in
        `mtimes`. It must not block; may be NULL. */
     void (*announce_dir_time)(void *user, uint64_t key, int64_t mtime_ns);
@@ -320,6 +321,9 @@ void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *pa
 /* Like zc_vfs_invalidate, for another node's change whose effect on the directory's time is known. */
 void zc_vfs_invalidate_dated(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
                              enum zc_changed what, struct zc_dir_change change);
+/* The events of zc_rename_wait_config. Call them during a request of the vfs, without locks. */
+void zc_vfs_listing_delayed(struct zc_vfs_source *s, const char *path, int64_t lock_mtime_ns);
+void zc_vfs_remote_rename_ended(struct zc_vfs_source *s, const char *path, bool had_stalled);
 /* Applies the source's attribute records to its cached entries, in the background. */
 void zc_vfs_apply_attrs(struct zc_vfs_source *s);
 /* Returns true while an operation of this mount creates, removes or renames a name. */

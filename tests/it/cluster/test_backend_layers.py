@@ -47,10 +47,10 @@ def test_a_writable_source_of_a_cluster_gains_the_lazy_probe_when_it_is_inherite
 def test_a_hub_source_of_a_cluster_has_the_manifest_loader(zc, hub):
     hub.commit("org/model", {"config.json": b"{}"})
     Nodes(zc).start(1, "hf://org/model", "--log-level", "debug", server=hub)
-    assert logged_chains(zc, "hf://org/model") == [table_without(*OF_WRITERS, "lazy-probe")]
+    assert logged_chains(zc, "hf://org/model") == [table_without(*OF_WRITERS, "rename-wait", "lazy-probe")]
 
 
 def test_a_read_only_source_without_reuse_has_only_the_layers_that_always_exist(zc, tmp_path):
     zc.mount(f"file://{tmp_path}", "--no-dedup", "--log-level", "debug")
-    expected = table_without(*OF_CLUSTERS, *OF_WRITERS, "reuse", "manifest", "lazy-probe")
+    expected = table_without(*OF_CLUSTERS, *OF_WRITERS, "rename-wait", "reuse", "manifest", "lazy-probe")
     assert logged_chains(zc, f"file://{tmp_path}") == [expected]

@@ -13,6 +13,7 @@ import pytest
 from botocore.exceptions import ClientError
 from servers import s3
 from support.gateway import Gateway
+from support.held_renames import LOCK, OldLocks, fails_with_eio
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -177,14 +178,20 @@ def test_a_resumed_rename_keeps_out_of_another_directory(any_proxy, zc, new_buck
     bucket = new_bucket(server, BOTH)
     env = {**server.env(), "AWS_ENDPOINT_URL": p.url}
     a = zc.mount(f"s3://{bucket}", "--writable", env=env)
-    b = zc.mount(f"s3://{bucket}", "--writable", server=server)
     p.fault("silent", 1, 1, request.format(bucket=bucket))
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         rename = pool.submit(os.rename, a.join("a"), a.join("final"))
         wait_for(lambda: p.stats()["faults"] or rename.done())
         a.kill()
         assert isinstance(rename.exception(), OSError)
-    assert succeeds(os.rename, b.join("b"), b.join("final")) == (winner == "b")
+    with OldLocks(server) as later:
+        b = zc.mount(f"s3://{bucket}", "--writable", env={**env, "AWS_ENDPOINT_URL": later.url})
+        if f"final/{LOCK}" in stored_files(server, bucket):
+            with fails_with_eio():
+                os.rename(b.join("b"), b.join("final"))
+        else:
+            assert succeeds(os.rename, b.join("b"), b.join("final")) == (winner == "b")
+        b.umount().check_returncode()
     zc.mount(f"s3://{bucket}", "--writable", env=env, point=a.path, cache=a.cache)
     assert stored_files(server, bucket) == after_rename_of(winner)
 

@@ -250,7 +250,7 @@ static void folder_looked(struct vfs_wait *w, int err)
     }
     if (err == 0 || err == -EACCES)
         vfs_dir_set_mtime(v, l->top, d->src->since_ns, VFS_TIME_GUESS);
-    else if (err != -ESHUTDOWN && err != -ECANCELED)
+    else if (err != -ESHUTDOWN && err != -ECANCELED && err != -EUCLEAN)
         vfs_mark_unreachable(v, d->src);
     attr_reply(v, l->parent, l->index, l->fn, l->user);
     if (d != l->top) /* which may be no folder above d any more */
@@ -302,7 +302,7 @@ static bool folder_look(struct zc_vfs *v, struct vfs_dir *parent, uint32_t index
             vfs_dir_unpin(v, d);
         return false;
     }
-    l->wait.first = true;
+    l->wait.first = l->wait.for_mtime = true;
     l->wait.done = folder_looked;
     l->v = v;
     l->d = l->top = d;

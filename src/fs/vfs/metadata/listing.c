@@ -173,7 +173,8 @@ static void list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *w
     } else {
         vfs_dir_clear_seen(d);
     }
-    bool unreachable = err < 0 && err != -EACCES && err != -ESHUTDOWN && err != -ECANCELED;
+    bool unreachable =
+        err < 0 && err != -EACCES && err != -ESHUTDOWN && err != -ECANCELED && err != -EUCLEAN;
     if (unreachable && vfs_serves_expired(d->src) &&
         (vfs_dir_is_complete(d) || (vfs_keeps_listing(d) && vfs_restore(v, d, true)))) {
         if (vfs_mark_unreachable(v, d->src))
@@ -310,6 +311,7 @@ static void listing_again(struct listing *l)
     pthread_mutex_unlock(&d->lock);
     free(zc_steal_ptr(&l->token));
     l->req.token = NULL;
+    l->req.deadline_ns = l->again ? vfs_revalidate_deadline(d->src) : 0;
     l->come = l->pages = 0;
     l->paging = (struct zc_paging){0};
     vfs_ranges_close(zc_steal_ptr(&l->ranges));
@@ -358,7 +360,7 @@ static void listing_page(struct zc_req *req, int err)
         listing_end(l, -ECANCELED);
         return;
     }
-    if (obsolete) {
+    if (obsolete || err == -ERESTART) {
         listing_again(l);
         return;
     }

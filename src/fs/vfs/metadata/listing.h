@@ -27,6 +27,7 @@ struct vfs_wait {
     const char *name; /* the name to wait for; NULL: wait for the whole listing */
     bool first;       /* wait only for the first page; d->partial_order then receives the rest */
     bool tree;        /* wait only for one page of a recursive listing */
+    bool for_mtime;   /* the waiter needs only the directory's time; see remote_renames.c */
     bool background;  /* the waiter is warming or prefetch, and not an application */
     bool brief;       /* query the name alone if the directory exceeds VFS_LOOKUP_LISTS_DIR */
     int64_t since_ns; /* only a listing that was requested after this time serves; 0: any does */

@@ -10,13 +10,14 @@
  * background listing is started or continued for later lookups.
  *
  * In a close-to-open source, an application's lookup needs a request that is sent after its call
- * began. A known file or directory is queried alone, and any other name is sought in a listing if the directory is
- * small. Only files that this mount is writing, scans (scan.h) and the directories of minimal_ttl.h
- * are answered from the table.
+ * began. A known file or directory is queried alone, and any other name is sought in a listing if the
+ * directory is small. Only files that this mount is writing, scans (scan.h) and the directories of
+ * minimal_ttl.h are answered from the table.
  */
 #include "fs/vfs/metadata/current/minimal_ttl.h"
 #include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/remote_renames.h"
 #include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/listings/change_log.h"
@@ -84,7 +85,7 @@ static enum lookup_strategy lookup_strategy(struct zc_vfs *v, struct vfs_dir *d)
     zc_assert_locked(&d->lock);
     if (d->src->cfg.snapshot)
         return LOOKUP_LIST;
-    if (d->src->cfg.ttl_ns == 0)
+    if (d->src->cfg.ttl_ns == 0 || vfs_is_rename_target(d))
         return LOOKUP_SINGLE;
     bool big = d->live > VFS_BIG_DIR;
     if (d->listing)
@@ -145,7 +146,7 @@ static bool lookup_keeps_directory(struct zc_vfs *v, struct vfs_dir *d, const ch
 static bool lookup_is_outage(int err)
 {
     return err < 0 && err != -ENOENT && err != -ENOTDIR && err != -EACCES && err != -ESHUTDOWN &&
-           err != -ECANCELED;
+           err != -ECANCELED && err != -EUCLEAN;
 }
 
 static void lookup_reply(struct lookup *l, int err, struct zc_node *node)
@@ -160,6 +161,8 @@ static void lookup_reply(struct lookup *l, int err, struct zc_node *node)
     pthread_mutex_unlock(&l->d->lock);
     zc_wait_charge(&l->any_name, NULL);
     zc_wait_charge(&l->known_file, NULL);
+    if (err == -ENOENT)
+        err = vfs_rename_error(l->d, err);
     l->fn(l->user, vfs_dir_error(l->d, err), node);
     vfs_dir_unpin(l->v, l->d);
     vfs_op_end(l->v, &l->op);

@@ -9,6 +9,7 @@
 #include "base/at.h"
 #include "base/log.h"
 #include "data/cache/listed_sources.h"
+#include "fs/vfs/metadata/remote_renames.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 
 #include <errno.h>
@@ -75,7 +76,7 @@ static int persist_page(void *user, uint32_t page, const void *p, size_t n)
 
 void vfs_persist(struct zc_vfs *v, struct vfs_dir *d)
 {
-    if (!vfs_keeps_listing(d))
+    if (!vfs_keeps_listing(d) || vfs_is_rename_target(d))
         return;
     struct persist t = {v->cache, vfs_listing_key(d)};
     zc_cache_drop_listing(v->cache, t.key);

@@ -13,6 +13,7 @@
  */
 #include "base/at.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
+#include "backend/rename_locks.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
@@ -114,6 +115,7 @@ static void source_free(struct zc_vfs_source *s)
     free(s->identity);
     free(s->former);
     free(s->location);
+    zc_rename_locks_unref(s->cfg.rename_locks);
     free(s);
 }
 
@@ -129,6 +131,7 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
     if (s) {
         s->v = v;
         s->cfg = *cfg;
+        zc_rename_locks_ref(cfg->rename_locks);
         s->cfg.changes = cfg->changes ? cfg->changes : v->change_times;
         s->cfg.at = s->at = strdup(cfg->at);
         s->cfg.identity = s->identity = strdup(cfg->identity);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* TTLs of cached metadata, and deadlines of the requests that revalidate it. */
 #include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/remote_renames.h"
 
 /* While the store is unreachable: the seconds for which expired listings stay valid, and the
  * shortened deadline of the next request. */
@@ -20,6 +21,8 @@ int64_t vfs_valid_ns(struct zc_vfs *v, const struct vfs_dir *d, uint32_t checked
 {
     if (!d->src)
         return VFS_SYNTHETIC_NS;
+    if (vfs_is_rename_target(d))
+        return 0;
     if (d->src->cfg.ttl_ns == ZC_TTL_INDEFINITE && checked_s)
         return ZC_TTL_INDEFINITE;
     uint32_t now = vfs_now_s(v), away = atomic_load(&d->src->unreachable_until_s);

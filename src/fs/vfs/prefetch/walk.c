@@ -9,6 +9,7 @@
  * each file once, and takes memory only for links that leave the tree.
  */
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/remote_renames.h"
 #include "fs/vfs/metadata/listings/contradiction.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 #include "fs/vfs/prefetch/path_set.h"
@@ -62,7 +63,7 @@ static void walk_listed(struct vfs_wait *w, int err)
     struct walk_dir *wd = zc_container_of(w, struct walk_dir, wait);
     struct walk *k = wd->walk;
     pthread_mutex_lock(&k->lock);
-    wd->err = vfs_dir_error(wd->d, err);
+    wd->err = vfs_dir_error(wd->d, vfs_rename_error(wd->d, err));
     k->listing--;
     k->asking -= wd->asks;
     zc_list_push_back(&k->ready, &wd->link);

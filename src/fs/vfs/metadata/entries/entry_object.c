@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Mapping of directory entries to their paths and to the objects that they stand for. */
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/remote_renames.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 
 #include <string.h>
@@ -74,6 +75,8 @@ int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum zc_
     int r = vfs_entry_name(v, d, index, &name);
     if (r < 0)
         return r;
+    if (vfs_is_rename_target(d)) /* after ESTALE, the kernel's new lookup waits for the rename */
+        return vfs_rename_error(d, -ESTALE);
     struct zc_fetch_src *src = d->src->fetch;
     if (who == ZC_FOR_WARM && name.archived)
         return -EACCES;
