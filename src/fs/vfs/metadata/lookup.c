@@ -17,12 +17,12 @@
 #include "fs/vfs/metadata/current/minimal_ttl.h"
 #include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
-#include "fs/vfs/metadata/remote_renames.h"
 #include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/contradiction.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
+#include "fs/vfs/metadata/remote_renames.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
@@ -67,6 +67,7 @@ struct lookup {
     pid_t thread; /* see zc_vfs_lookup_current */
     int64_t began_ns;
     struct zc_timed_wait any_name, known_file; /* see zc_waits.close_to_open */
+    bool listed;                               /* it has awaited a listing */
     bool link; /* the plain name is missing; now querying the name with the link suffix */
     zc_vfs_lookup_fn *fn;
     void *user;
@@ -251,6 +252,13 @@ static void lookup_note_key(struct lookup *l, const struct zc_node *node)
         vfs_dir_unpin(l->v, found);
 }
 
+/* Returns true if a listing is the cheapest request for a name that the table lacks. */
+static bool lookup_prefers_listing(const struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    return d->src->pages_cheap && d->live <= VFS_LOOKUP_LISTS_DIR;
+}
+
 static void lookup_stat_done(struct zc_req *req, int err)
 {
     struct lookup *l = zc_container_of(req, struct lookup, stat);
@@ -269,6 +277,9 @@ static void lookup_stat_done(struct zc_req *req, int err)
     bool added = d->n != entries; /* a new name or a new version */
     if ((differs || added) && vfs_listing_can_be_contradicted(d))
         vfs_contradiction_note(l->v, d);
+    /* A listing finds a link of that name, and also the lock of a rename that is replacing d. */
+    bool lists =
+        err == LOOKUP_LINK && l->mode == LOOKUP_CURRENT && !l->listed && lookup_prefers_listing(d);
     vfs_query_end(d, &l->query);
     vfs_dir_check_invariants(l->v, d);
     pthread_mutex_unlock(&d->lock);
@@ -276,6 +287,11 @@ static void lookup_stat_done(struct zc_req *req, int err)
         vfs_watch_note(l->v, d, VFS_NAMES_LISTED);
     if (exists && !again && err == 0 && vfs_is_minimal(d))
         lookup_note_key(l, &node);
+    if (lists) {
+        l->wait.since_ns = zc_now_ns();
+        vfs_list(l->v, d, &l->wait);
+        return;
+    }
     if (err == LOOKUP_LINK) {
         l->link = true;
         l->stat.version = NULL;
@@ -326,6 +342,7 @@ static void lookup_listed(struct vfs_wait *w, int err)
 {
     struct lookup *l = zc_container_of(w, struct lookup, wait);
     struct zc_node node = {0};
+    l->listed = true;
     if (err == 0) {
         pthread_mutex_lock(&l->d->lock);
         bool has_name = vfs_dir_find_shown(l->d, l->name) != UINT32_MAX;
@@ -380,8 +397,7 @@ static enum lookup_strategy lookup_strategy_current(struct lookup *l, uint32_t s
         return d->live > VFS_BIG_DIR ? LOOKUP_BOTH : LOOKUP_LIST;
     l->wait.brief = true;
     bool known = vfs_dir_find(d, l->name) != UINT32_MAX;
-    bool lists = !known && d->src->pages_cheap && d->live <= VFS_LOOKUP_LISTS_DIR;
-    return lists ? LOOKUP_LIST : LOOKUP_SINGLE;
+    return !known && lookup_prefers_listing(d) ? LOOKUP_LIST : LOOKUP_SINGLE;
 }
 
 /* Chooses the lookup's strategy and sends its request. */

@@ -11,9 +11,9 @@
  * -ESTALE. The kernel is told that the path is gone, upon which it forgets what is below. The
  * struct stays: such a directory may refer to it.
  */
+#include "backend/rename_locks.h"
 #include "base/at.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
-#include "backend/rename_locks.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"

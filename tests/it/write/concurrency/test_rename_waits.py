@@ -6,6 +6,7 @@ import email.utils
 import errno
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import time
@@ -15,10 +16,9 @@ from support.gateway import Gateway
 from support.held_renames import (CLOUDS, FILES, HOUR, LOCK, below, held_bucket, is_poll, names_lock,  # noqa: F401
                                   read_tree, stores_of)
 from support.loopback import Nodes
-from support.releases import release_binary
+from support.releases import RELEASE_0_10, release_binary
 from support.zcache import Zcache, wait_for
 
-RELEASE_0_10 = "3f3ed09a"  # the last one that does not renew its locks
 ALL_STORES = stores_of("proof", "minio", "seaweedfs", *CLOUDS)
 NIGHTLY = pytest.mark.nightly
 
@@ -53,6 +53,18 @@ def test_each_first_use_waits_and_sees_all_files(held, options):
         rename = held.hold_rename(renamer, f"{number}/tmp", f"{number}/final")
         assert after_rename(held, use, reader.join(f"{number}/final")) == expected, name
         rename.result()
+
+
+def test_a_close_to_open_reader_of_the_replaced_directory_waits_too(held):
+    """As a worker that loads `latest` again, while the trainer replaces it."""
+    held.put({key: b"old" for key in below("final")})
+    renamer, reader = held.mount("--writable"), held.mount("--writable")
+    assert pathlib.Path(reader.join("final/config")).read_bytes() == b"old"  # the daemon now knows all names
+    shutil.rmtree(renamer.join("final"))
+    rename = held.hold_rename(renamer, at="final/weights")
+    assert after_rename(held, pathlib.Path(reader.join("final/weights")).read_bytes) == FILES["weights"]
+    assert read_tree(reader.join("final")) == FILES
+    rename.result()
 
 
 @pytest.mark.threads
