@@ -136,7 +136,7 @@ struct zc_vfs_source {
     /* Wall-clock time since which no writable source of this cache has shown any of its files;
      * INT64_MAX: unknown. */
     _Atomic int64_t unchanged_since_ns;
-    _Atomic int64_t round_trip_ns; /* see minimal_ttl.h; 0: unknown */
+    _Atomic int64_t round_trip_ns; /* see recent.h; 0: unknown */
     /* State of recursive listings, which fill several directories with one request. */
     _Atomic uint32_t short_run; /* number of consecutive short listings */
     _Atomic uint32_t dir_names; /* moving average of the entries per directory */
@@ -238,7 +238,7 @@ struct vfs_dir {
         uint32_t names, last;   /* names answered since the last listing; index of the last one */
         int64_t answered_ns;    /* when a scan last answered a lookup */
     } scan;
-    /* See minimal_ttl.h. */
+    /* See recent.h. */
     _Atomic int64_t existed_ns; /* when the store last showed a key in or below the directory */
     int64_t first_page_ns;      /* when the first page of the last listing arrived */
 

@@ -11,7 +11,7 @@
 #include "fs/vfs/metadata/staged/staged_table.h"
 
 #include "base/text.h"
-#include "fs/vfs/metadata/current/minimal_ttl.h"
+#include "fs/vfs/metadata/current/recent.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/change_log.h"
@@ -74,7 +74,7 @@ bool vfs_entry_is_retained(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 void vfs_dir_confirm_ancestors(struct zc_vfs *v, struct vfs_dir *d)
 {
     vfs_list_require_new(d); /* for a recursive listing that has not claimed the ancestors yet */
-    vfs_minimal_note_key(v, d);
+    vfs_recent_note_key(v, d);
     pthread_rwlock_rdlock(&v->lock);
     for (; vfs_dir_is_implicit(d); d = v->dirs[d->parent]) {
         struct vfs_dir *parent = v->dirs[d->parent];

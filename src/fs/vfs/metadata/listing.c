@@ -14,7 +14,7 @@
  */
 #include "backend/paging.h"
 #include "base/log.h"
-#include "fs/vfs/metadata/current/minimal_ttl.h"
+#include "fs/vfs/metadata/current/recent.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/listings/change_log.h"
@@ -373,7 +373,7 @@ static void listing_page(struct zc_req *req, int err)
     if (!l->token) {
         d->marker_ns = req->result.attr.mtime_ns;
         d->first_page_ns = zc_now_ns();
-        vfs_minimal_note_response(d->src, d->list_asked_ns);
+        vfs_recent_note_response(d->src, d->list_asked_ns);
     }
     vfs_list_note_page(d, req->result.listed_ns);
     if (req->result.listed_ns)
@@ -387,7 +387,7 @@ static void listing_page(struct zc_req *req, int err)
     bool in_order = d->partial_order && d->partial_order->sorted;
     pthread_mutex_unlock(&d->lock);
     if (req->result.n || req->result.attr.mtime_ns)
-        vfs_minimal_note_key(v, d);
+        vfs_recent_note_key(v, d);
     vfs_list_wake(&ready, 0);
     vfs_list_wake(&alone, VFS_QUERY_SINGLE);
     if (err == 0 && next_token)

@@ -12,9 +12,9 @@
  * In a close-to-open source, an application's lookup needs a request that is sent after its call
  * began. A known file or directory is queried alone, and any other name is sought in a listing if the
  * directory is small. Only files that this mount is writing, scans (scan.h) and the directories of
- * minimal_ttl.h are answered from the table.
+ * recent.h are answered from the table.
  */
-#include "fs/vfs/metadata/current/minimal_ttl.h"
+#include "fs/vfs/metadata/current/recent.h"
 #include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/invariants.h"
@@ -246,8 +246,8 @@ static int lookup_merge(struct lookup *l, int err, bool old, struct zc_node *nod
 static void lookup_note_key(struct lookup *l, const struct zc_node *node)
 {
     struct vfs_dir *found = node->kind == ZC_KIND_DIR ? vfs_dir_of_node(l->v, node->id) : NULL;
-    vfs_minimal_note_response(l->d->src, l->query.asked_ns);
-    vfs_minimal_note_key(l->v, found ? found : l->d);
+    vfs_recent_note_response(l->d->src, l->query.asked_ns);
+    vfs_recent_note_key(l->v, found ? found : l->d);
     if (found)
         vfs_dir_unpin(l->v, found);
 }
@@ -285,7 +285,7 @@ static void lookup_stat_done(struct zc_req *req, int err)
     pthread_mutex_unlock(&d->lock);
     if (differs)
         vfs_watch_note(l->v, d, VFS_NAMES_LISTED);
-    if (exists && !again && err == 0 && vfs_is_minimal(d))
+    if (exists && !again && err == 0 && vfs_is_close_to_open(d))
         lookup_note_key(l, &node);
     if (lists) {
         l->wait.since_ns = zc_now_ns();
@@ -543,7 +543,7 @@ static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, en
         return;
     }
     vfs_dir_use(v, d);
-    bool known = mode == LOOKUP_CURRENT && vfs_minimal_knows_directory(v, d, name);
+    bool known = mode == LOOKUP_CURRENT && vfs_recent_knows_directory(v, d, name);
     pthread_mutex_lock(&d->lock);
     d->lookups++;
     mode = lookup_mode_in(v, d, name, mode);

@@ -109,8 +109,9 @@ static int create_begin(struct edit *e)
                                          .exclusive = e->flags & O_EXCL,
                                          .untouched = !(e->flags & O_TRUNC)};
     /* With O_APPEND, revalidate first, in order to append to a file that another machine has just
-     * created. */
-    if (e->flags & O_APPEND && !(e->flags & (O_EXCL | O_TRUNC)) && !e->asked) {
+     * created. In a close-to-open source, the kernel's lookup has just done so. */
+    if (e->flags & O_APPEND && !(e->flags & (O_EXCL | O_TRUNC)) && !e->asked &&
+        !vfs_is_close_to_open(e->d)) {
         edit_revalidate(e);
         return 0;
     }

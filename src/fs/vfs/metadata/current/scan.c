@@ -3,7 +3,7 @@
 #include "fs/vfs/metadata/current/scan.h"
 
 #include "base/buf.h"
-#include "fs/vfs/metadata/current/minimal_ttl.h"
+#include "fs/vfs/metadata/current/recent.h"
 #include "fs/vfs/metadata/listing.h"
 
 #include <errno.h>
@@ -36,7 +36,7 @@ static bool marks_grow(struct vfs_dir *d)
 static bool scan_is_recent(struct zc_vfs *v, const struct vfs_dir *d, const struct vfs_entry *e)
 {
     return e->checked_s && vfs_now_s(v) - 1 <= e->checked_s &&
-           (!vfs_is_minimal(d) || vfs_minimal_may_reuse(d->src, d->first_page_ns));
+           (d->src->cfg.ttl_ns != 0 || vfs_recent_may_reuse(d->src, d->first_page_ns));
 }
 
 bool vfs_scan_answers(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, pid_t thread)
