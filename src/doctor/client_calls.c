@@ -250,7 +250,7 @@ int client_readlink(struct client *c, const char *path, struct zc_buf *out, stru
     struct call call = {.data = out};
     int r = find(c, path, DENTRY_EXISTING, &e);
     if (r == 0) {
-        zc_vfs_readlink(c->daemon.vfs, e.inode, NULL, on_target, call_begin(&call));
+        zc_vfs_readlink(c->daemon.vfs, e.inode, 0, NULL, on_target, call_begin(&call));
         r = call_wait(&call);
     }
     return call_result(r, "readlink", path, err);

@@ -172,14 +172,20 @@ static json_t *remedy_for_listings(const json_t *v, double waited_s)
                                      "again on their next use; raise --metadata-memory or "
                                      "--memory-target",
                                      size_at(v, "limits.metadata_memory_bytes", size)));
+    bool expires = false, has_writer = false;
     json_array_foreach(json_object_get(v, "sources"), i, s)
     {
-        if (json_is_number(zc_json_at(s, "options.metadata-ttl")) &&
-            !*zc_json_text(s, "options.snapshot") && !is_close_to_open_writer(s))
-            return remedy("metadata-ttl",
-                          strdup("if the data seldom changes, raise --metadata-ttl; --snapshot "
-                                 "avoids the first listing too"));
+        if (is_close_to_open_writer(s))
+            has_writer = true;
+        else if (json_is_number(zc_json_at(s, "options.metadata-ttl")))
+            expires = expires || !*zc_json_text(s, "options.snapshot");
     }
+    if (expires && has_writer) /* --metadata-ttl would apply to that source too */
+        return remedy("frozen", strdup("if a source's data never changes, use --frozen=/PATH"));
+    if (expires)
+        return remedy("metadata-ttl",
+                      strdup("if the data seldom changes, raise --metadata-ttl; --snapshot avoids "
+                             "the first listing too"));
     return remedy("snapshot", strdup("a mount with --snapshot lists nothing; see 'zcache snapshot "
                                      "save'"));
 }

@@ -225,7 +225,7 @@ static void ops_readlink(fuse_req_t req, fuse_ino_t ino)
     if (r < 0)
         readlink_done(req, r, NULL);
     else
-        zc_vfs_readlink(f->vfs, ino, &mounts, readlink_done, req);
+        zc_vfs_readlink(f->vfs, ino, fuse_req_ctx(req)->pid, &mounts, readlink_done, req);
 }
 
 static void ops_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name)

@@ -109,6 +109,11 @@ void ops_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
     struct zc_vfs *v = ops_self(req)->vfs;
     const struct open_call call = {req, ino, fi->flags};
+    int err = zc_vfs_check_fallback(v, ino, fuse_req_ctx(req)->pid, fi->flags & O_TRUNC);
+    if (err < 0) {
+        reply_err(req, -err);
+        return;
+    }
     if ((fi->flags & O_ACCMODE) == O_RDONLY)
         zc_vfs_views_note_caller(v, fuse_req_ctx(req)->pid);
     /* A truncating open reads nothing, and may need the kernel's only retry for its new inode. */

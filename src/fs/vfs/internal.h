@@ -237,7 +237,14 @@ struct vfs_dir {
         uint32_t marks_size;    /* in bytes */
         uint32_t names, last;   /* names answered since the last listing; index of the last one */
         int64_t answered_ns;    /* when a scan last answered a lookup */
+        /* The time of the entries on the last listing's first page, and when its last page came. */
+        uint32_t first_page_s, last_page_s;
     } scan;
+    /* See raced_open.h. */
+    struct {
+        uint64_t name_hash;
+        int64_t until_ns;
+    } raced;
     /* See recent.h. */
     _Atomic int64_t existed_ns; /* when the store last showed a key in or below the directory */
     int64_t first_page_ns;      /* when the first page of the last listing arrived */
@@ -335,6 +342,12 @@ struct zc_vfs {
     _Atomic uint64_t contradictions;      /* see contradiction.h */
     _Atomic bool open_retry_reserved;
     _Atomic bool has_close_to_open; /* such a source has been added */
+    /* See failed_lookups.h. */
+    struct {
+        pthread_mutex_t lock; /* a leaf lock */
+        struct zc_list list;
+        _Atomic unsigned count;
+    } failed_lookups;
 
     pthread_mutex_t name_locks_mutex; /* a leaf lock */
     /* The granted and the waiting struct vfs_name_lock. */

@@ -2,6 +2,7 @@
 /* The life of the module's struct; opening files. */
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
+#include "fs/vfs/metadata/failed_lookups.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/metadata/symlinks/link_check.h"
 #include "fs/vfs/metadata/symlinks/own_links.h"
@@ -37,6 +38,8 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
     zc_cond_init(&v->ops_idle);
     pthread_mutex_init(&v->sources_lock, NULL);
     pthread_mutex_init(&v->staged_lock, NULL);
+    pthread_mutex_init(&v->failed_lookups.lock, NULL);
+    zc_list_init(&v->failed_lookups.list);
     pthread_mutex_init(&v->name_locks_mutex, NULL);
     zc_list_init(&v->name_locks);
     zc_list_init(&v->name_lock_waiters);
@@ -83,6 +86,8 @@ void zc_vfs_free(struct zc_vfs *v)
     vfs_sources_free(v);
     own_links_close(v->own_links);
     pthread_mutex_destroy(&v->staged_lock);
+    vfs_failed_lookups_free(v);
+    pthread_mutex_destroy(&v->failed_lookups.lock);
     pthread_mutex_destroy(&v->name_locks_mutex);
     pthread_mutex_destroy(&v->sources_lock);
     pthread_rwlock_destroy(&v->lock);
@@ -223,7 +228,7 @@ void zc_vfs_opened(struct zc_vfs *v, uint64_t node)
     vfs_dir_unpin(v, d);
 }
 
-void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, const struct zc_buf *mounts,
+void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, pid_t thread, const struct zc_buf *mounts,
                      zc_vfs_target_fn *fn, void *user)
 {
     uint32_t index;
@@ -237,7 +242,7 @@ void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, const struct zc_buf *mount
         vfs_view_note(v, d, index, VIEW_OPENED | VIEW_FETCHED);
         vfs_dir_unpin(v, d);
     }
-    vfs_link_read_checked(v, node, mounts, fn, user);
+    vfs_link_read_checked(v, node, thread, mounts, fn, user);
 }
 
 void zc_vfs_on_prune(struct zc_vfs *v, zc_vfs_prune_fn *fn, void *user)

@@ -236,15 +236,18 @@ bool zc_vfs_was_scanned(struct zc_vfs *v, uint64_t node);
  * none; the kernel then repeats the lookup. */
 typedef void zc_vfs_done_fn(void *user, int err);
 void zc_vfs_revalidate_open(struct zc_vfs *v, uint64_t node, zc_vfs_done_fn *fn, void *user);
+/* Notes an open by `thread`. Returns -EIO if it truncates a file whose lookup has just failed in an
+ * outage (failed_lookups.h), and otherwise 0. */
+int zc_vfs_check_fallback(struct zc_vfs *v, uint64_t node, pid_t thread, bool truncates);
 /* Creates a symbolic link. */
 void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const char *name,
                     zc_vfs_lookup_fn *fn, void *user);
 /* Receives the target of a symbolic link. err is -EINVAL if the inode is not a link. */
 typedef void zc_vfs_target_fn(void *user, int err, const char *target);
 /* Reads a link for an application. -EACCES: it may lead out of the mount, and is not trusted
- * (metadata/symlinks/link_check.c). `mounts` has the application's mounts of this file system, and
+ * (metadata/symlinks/link_check.c). `mounts` has the `thread`'s mounts of this file system, and
  * is NULL or empty if they are unknown. It is copied. */
-void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, const struct zc_buf *mounts,
+void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, pid_t thread, const struct zc_buf *mounts,
                      zc_vfs_target_fn *fn, void *user);
 /* Appends to such a list that the directory `root` of this file system is mounted at `point`. Both
  * paths are absolute and normalized. */

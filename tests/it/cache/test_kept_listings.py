@@ -74,8 +74,8 @@ def test_a_kept_listing_replaces_one_that_is_lost_in_an_outage(zc, bucket):
 
 def test_a_writer_that_is_added_later_outdates_the_kept_listings_of_its_alias(zc, bucket):
     url = f"s3://{bucket.name}"
-    m = zc.mount([f"/all={url}", f"/far=file://{zc.work}/logs"], "--writable=/far", "--metadata-ttl", "1h", "--prefetch", "off",
-                 server=bucket.proxy, keep=True)
+    m = zc.mount([f"/all={url}", f"/far=file://{zc.work}/logs"], "--writable=/far", "--metadata-ttl", "1h",
+                 "--prefetch", "off", server=bucket.proxy, keep=True)
     assert sorted(os.listdir(m.join("all"))) == ["log", "other"]
     zc.ok("source", "add", "--writable", m.path, f"/run={url}/run")
     Path(m.join("run/new")).write_bytes(b"new")

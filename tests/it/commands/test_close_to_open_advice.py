@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 import pytest
+from support.paths import ROOT
 from support.recorded_bucket import recorded_bucket  # noqa: F401
 from support.zcache import settle, wait_for
 
@@ -54,6 +55,33 @@ def test_status_and_one_line_of_the_log_give_remedies_that_work(zc, distant, idl
         distant.requests.clear()
         run_job(remedied, EPOCHS)
         assert distant.requests == []
+
+
+def test_the_advice_for_a_read_only_source_keeps_the_writable_one_close_to_open(zc, distant):
+    for number in range(60):
+        distant.put(f"data/class{number}/deep/sample", b"")
+    sources = [f"/{name}=s3://{distant.name}/{name}" for name in ("data", "out")]
+    m = zc.mount(sources, "--writable=/out", server=distant.proxy)
+
+    def advice():
+        zc.ok("refresh", m)
+        run_job(m, "ls -R data >/dev/null")
+        return m.status()["bottleneck"]["cause"] == "listings" and " ".join(zc.ok("status", m).stdout.split())
+
+    text = wait_for(advice)
+    assert "raise --metadata-ttl" not in text
+    option = re.search(r"use (--frozen=)/PATH", text)[1] + "/data"
+    remedied = zc.mount(sources, "--writable=/out", option, server=distant.proxy)
+    assert [source["consistency"] for source in remedied.status()["sources"]] == ["ttl", "close-to-open"]
+
+
+def test_git_status_needs_no_request_with_the_option_of_the_guide(zc, bucket, idle_clock):
+    option = re.search(r"Mount a checkout with `(.*?)`", Path(ROOT, "docs/guide/applications.md").read_text())[1]
+    m = bucket.mount(*option.split())
+    run_job(m, "git init -q --template=; echo 1 >a; echo 2 >b; git add .; git status")
+    bucket.requests.clear()
+    run_job(m, "git --no-optional-locks status")
+    assert bucket.keys_of("HeadObject", "GetObject") == []
 
 
 @pytest.mark.parametrize("job, options, advises", [

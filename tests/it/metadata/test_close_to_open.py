@@ -6,9 +6,13 @@ write/test_differential.py compares separate mounts with a local disk."""
 import collections
 import contextlib
 import errno
+import io
+import itertools
 import os
 import shutil
 import subprocess
+import threading
+import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -16,9 +20,10 @@ import pytest
 from servers.filterproxy import Rejection
 from servers.writestore import WriteStore
 from support.held_responses import HeldResponse
+from support.idle_clock import let_timers_run
 from support.loopback import Nodes
-from support.recorded_bucket import recorded_bucket  # noqa: F401
-from support.zcache import settle, wait_for
+from support.recorded_bucket import DENIED, recorded_bucket  # noqa: F401
+from support.zcache import HANG_S, settle, wait_for
 
 OUTAGE = Rejection(400, "Broken")  # it is not retried, so no call waits for a timeout
 MINIMAL, CLOSE_TO_OPEN = ["--metadata-ttl", "minimal"], ["--metadata-ttl", "close-to-open"]
@@ -166,6 +171,27 @@ def test_a_listing_of_several_pages_has_the_files_that_are_not_uploaded_yet(zc, 
         zc.finish()
 
 
+def test_the_fsync_of_a_large_directory_does_not_wait_for_its_listing(zc, pool):
+    """SQLite syncs the directory at each commit, while its journal is open."""
+    synced = threading.Event()
+
+    def sync_directory():
+        fd = os.open(m, os.O_RDONLY)
+        os.fsync(fd)
+        os.close(fd)
+
+    with WriteStore({f"{number:04}": b"stored" for number in range(1100)}) as store:
+        m = zc.mount("s3://bucket", "--writable", server=store)
+        with open(m.join("journal"), "wb"):
+            settle([m])
+            store.before = lambda kind, request: "continuation-token" in request.path and synced.wait(HANG_S)
+            try:
+                pool.submit(sync_directory).result(HANG_S / 2)
+            finally:
+                synced.set()
+        zc.finish()
+
+
 # ------------------------------------------------------------------ this mount's own files
 
 
@@ -244,6 +270,34 @@ def test_a_call_does_not_join_a_listing_that_began_before_it(zc, bucket, pool, c
         # The kernel sends one lookup of a name at a time.
         wait_for(lambda: m.status()["waits"]["listings"]["waiting"] >= 2)
     assert [each.result() for each in later] == [True] * 3 and earlier.result() in ([], ["new"])
+
+
+@pytest.mark.sanitized
+def test_an_open_succeeds_although_the_file_is_replaced_after_each_query(zc, bucket, idle_clock):
+    bucket.put("progress", b"0")
+    m = mount(zc, bucket, "--writable")
+    steps = iter(range(1, 8))
+
+    def replace(request, status):
+        if request.operation == "GetObject" or (request.operation == "ListObjects" and "progress" in request.path):
+            return
+        for step in itertools.islice(steps, 1):
+            bucket.put("progress", b"%d" % step)
+
+    bucket.proxy.on_response = replace
+    assert m.read("progress") == b"7"
+
+
+def test_credentials_that_may_not_read_can_still_replace_and_delete(zc, bucket):
+    bucket.put("theirs", b"stored")
+    m = mount(zc, bucket, "--writable")
+    bucket.proxy.filter = lambda request: DENIED if request.operation in ("HeadObject", "GetObject") else None
+    for name in "ours", "theirs":
+        for text in "first", "second":
+            Path(m, name).write_text(text)
+            assert Path(m, name).stat().st_size == len(text) and Path(m, name).read_text() == text
+        Path(m, name).unlink()
+    assert os.listdir(m) == []
 
 
 # ------------------------------------------------------------------ scans
@@ -343,6 +397,14 @@ def test_a_scan_that_outlasts_its_listing_lists_again(zc, idle_clock, files):
             assert m.requests()["heads"] == heads
 
 
+def test_du_uses_a_listing_that_has_taken_several_seconds(zc, idle_clock):
+    with WriteStore({f"{number:04}": b"" for number in range(1100)}) as store:
+        m = zc.mount("s3://bucket", "--writable", "--prefetch", "off", server=store)
+        store.before = lambda kind, request: "continuation-token" in request.path and let_timers_run(2.5)
+        subprocess.run(["du", "-s", m], check=True, capture_output=True)
+        assert m.requests()["heads"] == 0
+
+
 # ------------------------------------------------------------------ outages
 
 
@@ -380,6 +442,44 @@ def test_no_expired_name_is_used_in_an_outage(zc, bucket, options):
             calls = (os.listdir, run), (os.stat, run / "checkpoint"), (open, run / "config"), (open, run / "new", "w")
             assert [error_of(*call) for call in calls] == [errno.EIO] * len(calls)
     assert sorted(os.listdir(run)) == ["checkpoint", "config"]
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize("failed_opens", [1, 2])
+@pytest.mark.parametrize("options", [[], ["--write-back", *CLOSE_TO_OPEN], ["--metadata-ttl", "1"]], ids=" ".join)
+def test_zipfile_keeps_an_archive_if_the_store_returns_between_its_opens(zc, bucket, idle_clock, monkeypatch, options,
+                                                                         failed_opens):
+    m = mount(zc, bucket, "--writable", *options)
+    path, modes = Path(m, "results.zip"), []
+    with zipfile.ZipFile(path, "w") as archive:
+        archive.writestr("first", "result")
+    wait_for(lambda: m.status()["stage"]["unsent"] == 0)
+
+    def open_in_outage(file, mode):
+        modes.append(mode)
+        with outage(bucket) if len(modes) <= failed_opens else contextlib.nullcontext():
+            return open(file, mode)
+
+    with outage(bucket):
+        wait_for(lambda: not in_new_thread(os.path.exists, path))
+    with monkeypatch.context() as patch:
+        patch.setattr(io, "open", open_in_outage)
+        assert error_of(zipfile.ZipFile, path, "a") == errno.EIO and modes == ["r+b", "w+b", "wb"]
+    with zipfile.ZipFile(path) as archive:
+        assert archive.namelist() == ["first"]
+    path.write_bytes(b"A program that has read the file may replace it.")
+
+
+def test_a_save_that_is_repeated_after_an_outage_succeeds(zc, bucket, idle_clock):
+    bucket.put("model", b"old")
+    save = Path(mount(zc, bucket, "--writable"), "model").write_text
+    with outage(bucket):
+        assert error_of(save, "new") == errno.EIO
+    assert [error_of(save, "new") for _ in range(2)] == [errno.EIO] * 2 and save("new") == 3
+    with outage(bucket):
+        assert error_of(save, "new") == errno.EIO
+    let_timers_run(1.5)
+    assert save("new") == 3
 
 
 @pytest.mark.parametrize("options", [MINIMAL, ["--metadata-ttl", "1"]], ids=" ".join)

@@ -66,6 +66,25 @@ def test_stored_links_stay_in_the_mount(zc, bucket, local, allowed):
     assert (OPTION in zc.log_tail()) != allowed
 
 
+@pytest.mark.sanitized
+def test_a_target_may_enter_the_mount_through_local_links(zc, bucket, local, work):
+    """As on a cluster whose /scratch is a link, where a job has stored `latest` with an absolute target."""
+    point, cache = zc.place()
+    name = Path(point).name
+    for link, target in {"parent": Path(point).parent, "mount": point, "train": "mount/train", "loop": "loop",
+                         "file": local}.items():
+        Path(work, link).symlink_to(target)
+    inside = [f"parent/{name}/train/0.jpg", "mount/train/0.jpg", "train/0.jpg", "./train//0.jpg",
+              "train/../train/0.jpg", f"parent/../{Path(point).parent.name}/{name}/train/0.jpg"]
+    outside = ["file", "loop/0.jpg", "none/0.jpg", "mount/../local", "train/top/../local", "train/out"]
+    bucket.write({"train/0.jpg": SAMPLE, "train/top": "..", "train/out": local})
+    bucket.write({f"link{i}": f"{work}/{target}" for i, target in enumerate(inside + outside)})
+    m = zc.mount(bucket.url, server=bucket, point=point, cache=cache)
+    expected = dict.fromkeys(inside, SAMPLE) | dict.fromkeys(outside, REFUSED)
+    assert {target: follow(m, f"link{i}") for i, target in enumerate(expected)} == expected
+    assert os.readlink(m.join("link0")) == m.join("train/0.jpg")
+
+
 def test_the_kernel_gets_no_target_that_a_later_change_could_turn_outwards(zc, bucket):
     """Another client could replace "a" by a link to the root between the daemon's check and the kernel's walk."""
     targets = {"a/../f": "f", "latest/../config": "../runs/config", "a/..": ".", "../d/./a//": "../d/./a//",

@@ -376,6 +376,9 @@ static void listing_page(struct zc_req *req, int err)
         vfs_recent_note_response(d->src, d->list_asked_ns);
     }
     vfs_list_note_page(d, req->result.listed_ns);
+    if (!l->come)
+        d->scan.first_page_s = vfs_list_time_s(v, d);
+    d->scan.last_page_s = l->continued ? 0 : vfs_now_s(v);
     if (req->result.listed_ns)
         l->began_ns = ZC_MIN(l->began_ns, req->result.listed_ns - v->start_ns);
     err = listing_merge(l, req->result.entries, req->result.n, &last);

@@ -14,9 +14,11 @@
  * directory is small. Only files that this mount is writing, scans (scan.h) and the directories of
  * recent.h are answered from the table.
  */
+#include "fs/vfs/metadata/current/raced_open.h"
 #include "fs/vfs/metadata/current/recent.h"
 #include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/failed_lookups.h"
 #include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/listings/change_log.h"
@@ -64,7 +66,9 @@ struct lookup {
     struct lookup_baseline baseline;
     unsigned times;
     enum lookup_mode mode;
-    pid_t thread; /* see zc_vfs_lookup_current */
+    pid_t thread;           /* see zc_vfs_lookup_current */
+    bool notes_failure;     /* see failed_lookups.h */
+    unsigned since_failure; /* the result of vfs_failed_lookup_take */
     int64_t began_ns;
     struct zc_timed_wait any_name, known_file; /* see zc_waits.close_to_open */
     bool listed;                               /* it has awaited a listing */
@@ -160,6 +164,9 @@ static void lookup_reply(struct lookup *l, int err, struct zc_node *node)
         vfs_scan_unmark(l->d, vfs_dir_find(l->d, l->name), l->began_ns);
     }
     pthread_mutex_unlock(&l->d->lock);
+    if (l->notes_failure && (lookup_is_outage(err) || (err == 0 && l->since_failure)))
+        vfs_failed_lookup_note(l->v, (struct vfs_lookup_key){l->d, l->name, l->thread},
+                               err ? 0 : l->since_failure);
     zc_wait_charge(&l->any_name, NULL);
     zc_wait_charge(&l->known_file, NULL);
     if (err == -ENOENT)
@@ -277,9 +284,10 @@ static void lookup_stat_done(struct zc_req *req, int err)
     bool added = d->n != entries; /* a new name or a new version */
     if ((differs || added) && vfs_listing_can_be_contradicted(d))
         vfs_contradiction_note(l->v, d);
-    /* A listing finds a link of that name, and also the lock of a rename that is replacing d. */
-    bool lists =
-        err == LOOKUP_LINK && l->mode == LOOKUP_CURRENT && !l->listed && lookup_prefers_listing(d);
+    /* A listing finds a link of that name, and also the lock of a rename that is replacing d. It needs
+     * no permission to read the file. */
+    bool lists = l->mode == LOOKUP_CURRENT && !l->listed &&
+                 (err == -EACCES || (err == LOOKUP_LINK && lookup_prefers_listing(d)));
     vfs_query_end(d, &l->query);
     vfs_dir_check_invariants(l->v, d);
     pthread_mutex_unlock(&d->lock);
@@ -289,6 +297,7 @@ static void lookup_stat_done(struct zc_req *req, int err)
         lookup_note_key(l, &node);
     if (lists) {
         l->wait.since_ns = zc_now_ns();
+        l->wait.brief = err != -EACCES;
         vfs_list(l->v, d, &l->wait);
         return;
     }
@@ -443,7 +452,8 @@ static void lookup_start(void *user)
 /* Starts a lookup that the table cannot answer. Returns 0 if fn will be called; the lookup then
  * owns the pin of d. */
 static int lookup_query(struct zc_vfs *v, struct vfs_dir *d, const char *name,
-                        enum lookup_mode mode, pid_t thread, zc_vfs_lookup_fn *fn, void *user)
+                        enum lookup_mode mode, pid_t thread, bool notes_failure,
+                        zc_vfs_lookup_fn *fn, void *user)
 {
     struct lookup *l = malloc(sizeof(*l) + strlen(name) + sizeof(VFS_LINK_SUFFIX));
     if (!l)
@@ -455,6 +465,7 @@ static int lookup_query(struct zc_vfs *v, struct vfs_dir *d, const char *name,
         .d = d,
         .mode = mode,
         .thread = thread,
+        .notes_failure = notes_failure,
         .began_ns = zc_now_ns(),
         .fn = fn,
         .user = user};
@@ -464,6 +475,8 @@ static int lookup_query(struct zc_vfs *v, struct vfs_dir *d, const char *name,
         free(l);
         return r;
     }
+    if (notes_failure)
+        l->since_failure = vfs_failed_lookup_take(v, (struct vfs_lookup_key){d, name, thread});
     vfs_await_promotion(v, d, name, lookup_start, l);
     return 0;
 }
@@ -544,6 +557,7 @@ static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, en
     }
     vfs_dir_use(v, d);
     bool known = mode == LOOKUP_CURRENT && vfs_recent_knows_directory(v, d, name);
+    bool notes_failure = mode == LOOKUP_CURRENT && d->src && d->src->cfg.writable;
     pthread_mutex_lock(&d->lock);
     d->lookups++;
     mode = lookup_mode_in(v, d, name, mode);
@@ -555,7 +569,7 @@ static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, en
     if (asks && mode != LOOKUP_REVALIDATE && vfs_is_unreachable(v, d->src))
         asks = !lookup_keeps_directory(v, d, name, &node);
     pthread_mutex_unlock(&d->lock);
-    if (asks && (err = lookup_query(v, d, name, mode, thread, fn, user)) == 0)
+    if (asks && (err = lookup_query(v, d, name, mode, thread, notes_failure, fn, user)) == 0)
         return;
     if (err == 0)
         vfs_root_limit(v, d, &node);
@@ -578,7 +592,8 @@ void zc_vfs_revalidate(struct zc_vfs *v, uint64_t parent, const char *name, zc_v
 void zc_vfs_lookup_current(struct zc_vfs *v, uint64_t parent, const char *name, pid_t thread,
                            zc_vfs_lookup_fn *fn, void *user)
 {
-    lookup_begin(v, parent, name, LOOKUP_CURRENT, thread, fn, user);
+    if (!vfs_raced_lookup(v, parent, name, fn, user))
+        lookup_begin(v, parent, name, LOOKUP_CURRENT, thread, fn, user);
 }
 
 void zc_vfs_forget_all(struct zc_vfs *v, uint64_t node, uint64_t n)

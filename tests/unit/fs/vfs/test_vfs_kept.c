@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Listings that outlive the mount: their bytes, and what is made of them. */
+#include "fs/vfs/metadata/listings/listing_codec.h"
 #include "hexbytes.h"
 #include "namestest.h"
 #include "unit.h"
@@ -33,6 +34,7 @@ static void kept_new_as(struct nt_names *t, const char *identity, const char *fo
     cfg.legacy_identity = former;
     nt_new(t, cfg);
     t->w.v->cfg.keep_listings = true;
+    vfs_persist_add_source(zc_container_of(t->w.v->sources.next, struct zc_vfs_source, link));
 }
 
 static void kept_new(struct nt_names *t)

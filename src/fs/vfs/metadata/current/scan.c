@@ -32,10 +32,13 @@ static bool marks_grow(struct vfs_dir *d)
     return true;
 }
 
-/* Times have a resolution of one second, so the answer is less than two seconds old. */
+/* A listing ages from its last page on, because `du` and `find` read all names before they look up
+ * the first. Times have a resolution of one second, so the limit is two seconds at most. */
 static bool scan_is_recent(struct zc_vfs *v, const struct vfs_dir *d, const struct vfs_entry *e)
 {
-    return e->checked_s && vfs_now_s(v) - 1 <= e->checked_s &&
+    bool listed = e->checked_s >= d->scan.first_page_s;
+    uint32_t answered_s = listed ? ZC_MAX(e->checked_s, d->scan.last_page_s) : e->checked_s;
+    return e->checked_s && vfs_now_s(v) - 1 <= answered_s &&
            (d->src->cfg.ttl_ns != 0 || vfs_recent_may_reuse(d->src, d->first_page_ns));
 }
 

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Mapping of directory entries to their paths and to the objects that they stand for. */
+#include "fs/vfs/metadata/current/raced_open.h"
+#include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/remote_renames.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
@@ -43,12 +45,20 @@ static void vfs_name_free(struct vfs_name *n)
     free(n->path);
 }
 
+/* Returns true for a replaced version that the opener's own lookup has returned. If the file changes
+ * often, another reader's lookup may have found the next one before the open arrives. */
+static bool entry_was_just_found(const struct vfs_dir *d, const struct vfs_entry *e)
+{
+    return !(e->flags & VFS_STALE) && vfs_is_raced(d, vfs_entry_text(d, e)) &&
+           !vfs_scan_is_marked(d, (uint32_t)(e - d->entries));
+}
+
 static int vfs_entry_name(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct vfs_name *out)
 {
     int r = 0;
     pthread_mutex_lock(&d->lock);
     struct vfs_entry *e = index < d->n ? &d->entries[index] : NULL;
-    if (!e || (e->flags & VFS_GONE && !vfs_entry_is_unlinked(e))) {
+    if (!e || (e->flags & VFS_GONE && !vfs_entry_is_unlinked(e) && !entry_was_just_found(d, e))) {
         r = -ESTALE; /* the kernel then repeats the lookup */
     } else if (e->flags & VFS_DIR) {
         r = -EISDIR;

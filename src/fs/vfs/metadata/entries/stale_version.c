@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Handling of stale entries: a read or write has found that the store no longer has an entry's
  * version. */
+#include "fs/vfs/metadata/current/raced_open.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listings/bookmark.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
@@ -24,6 +25,7 @@ void zc_vfs_stale(struct zc_vfs *v, uint64_t node)
     struct vfs_entry *e = vfs_entry_enter(v, node, &d);
     if (!e)
         return;
+    vfs_raced_note(d, vfs_entry_text(d, e));
     if (d->src->cfg.frozen) {
         stale_frozen(d, e);
     } else if (!(e->flags & (VFS_DIR | VFS_GONE)) && !vfs_entry_is_staged(e)) {

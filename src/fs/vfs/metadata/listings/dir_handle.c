@@ -25,6 +25,7 @@ struct zc_dirh {
     uint32_t edits;          /* d->edits when that order was taken */
     uint64_t contradiction;  /* the last one before its opendir or rewinddir; under d->lock */
     bool current;            /* see zc_vfs_opendir_current */
+    bool lacks_own;          /* the order lacks this mount's unfinished work; under d->lock */
     int64_t since_ns;        /* vfs_wait.since_ns of its opendir or rewinddir; under d->lock */
     struct vfs_scan scan;    /* under d->lock */
     _Atomic unsigned refs;
@@ -37,6 +38,7 @@ struct dirh_request {
     struct zc_dirh *dh; /* a reference */
     struct zc_timed_wait timed;
     bool opening, again;
+    bool has_own; /* this mount has unfinished work in the directory */
     zc_vfs_opendir_fn *fn;
     void *user;
 };
@@ -70,6 +72,24 @@ void zc_vfs_closedir(struct zc_dirh *dh)
         vfs_watch_note(dh->v, dh->d, VFS_NAMES_CLOSED);
     vfs_dir_unpin(dh->v, dh->d);
     free(dh);
+}
+
+/* The store's pages lack the names of this mount's unfinished work, so readdir then waits for the end
+ * of the listing, and takes the order of the table. Returns 0, -EAGAIN or -ENOMEM. */
+static int dirh_add_own(struct zc_dirh *dh)
+{
+    zc_assert_locked(&dh->d->lock);
+    if (!dh->lacks_own || dh->order->err)
+        return 0;
+    if (dh->order->growing)
+        return -EAGAIN;
+    struct vfs_order *o = vfs_order_all(dh->d);
+    if (!o)
+        return -ENOMEM;
+    vfs_order_unref(dh->order);
+    dh->order = o;
+    dh->lacks_own = false;
+    return 0;
 }
 
 /* Saves or loads the handle's order for a handover. An order that a listing is still extending
@@ -111,6 +131,8 @@ void zc_vfs_dirh_state(struct zc_vfs *v, struct zc_state *s, struct zc_dirh **of
         return;
     }
     pthread_mutex_lock(&dh->d->lock);
+    if (dirh_add_own(dh) == -ENOMEM)
+        zc_state_fail(s, -ENOMEM);
     ZC_STATE(s, "edits", dh->edits);
     dirh_order(dh, s);
     pthread_mutex_unlock(&dh->d->lock);
@@ -156,6 +178,7 @@ static void dirh_listed(struct vfs_wait *w, int err)
     if (err == 0) {
         pthread_mutex_lock(&dh->d->lock);
         err = dirh_take(dh, !a->again);
+        dh->lacks_own = err == 0 && a->has_own && dh->order->growing;
         pthread_mutex_unlock(&dh->d->lock);
         if (err == -EAGAIN) {
             a->again = true;
@@ -189,9 +212,8 @@ static void dirh_list(void *user)
         a->wait.contradiction = vfs_contradiction_last(dh->v, dh->d);
         vfs_refresh_listed(dh->v, dh->d);
     }
-    /* The store's pages lack the names of this mount's unfinished work. */
-    if (dh->d->src && dh->d->src->cfg.writable)
-        a->wait.first = !vfs_has_pending_work(dh->v, dh->d->src, dh->d->path);
+    a->has_own = dh->d->src && dh->d->src->cfg.writable &&
+                 vfs_has_pending_work(dh->v, dh->d->src, dh->d->path);
     pthread_mutex_lock(&dh->d->lock);
     dh->contradiction = a->wait.contradiction;
     dh->since_ns = a->wait.since_ns;
@@ -297,12 +319,14 @@ int zc_vfs_readdir(struct zc_dirh *dh, uint64_t at, bool ref, char name[ZC_NAME_
 {
     struct vfs_dir *d = dh->d;
     pthread_mutex_lock(&d->lock);
+    int r = dirh_add_own(dh);
     if (at == 0)
         dirh_begin(dh);
     dh->scan.end = d->n;
     const struct vfs_order *o = dh->order;
-    int r = -EAGAIN;
-    if (vfs_order_is_ready(d, o, at))
+    if (r == 0 && !vfs_order_is_ready(d, o, at))
+        r = -EAGAIN;
+    else if (r == 0)
         r = at < o->n ? 1 : vfs_dir_error(d, o->err);
     uint32_t i = r == 1 ? dirh_shown(d, vfs_order_place(o, (uint32_t)at)) : VFS_NO_INDEX;
     name[0] = '\0';
@@ -347,7 +371,7 @@ void zc_vfs_readdir_wait(struct zc_dirh *dh, uint64_t at, void (*fn)(void *user,
     m->fn = fn;
     m->user = user;
     pthread_mutex_lock(&dh->d->lock);
-    bool settled = vfs_order_is_ready(dh->d, dh->order, at);
+    bool settled = dh->lacks_own ? !dh->order->growing : vfs_order_is_ready(dh->d, dh->order, at);
     if (!settled)
         zc_list_push_back(&dh->order->waiters, &m->wait.link);
     pthread_mutex_unlock(&dh->d->lock);

@@ -12,8 +12,10 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "base/text.h"
+#include "base/thread.h"
 #include "fs/vfs/metadata/symlinks/link_trust.h"
 #include "fs/vfs/metadata/symlinks/link_walk.h"
+#include "fs/vfs/metadata/symlinks/local_links.h"
 #include "fs/vfs/metadata/symlinks/own_links.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
@@ -26,6 +28,7 @@ struct link_check {
     uint64_t node;
     zc_vfs_target_fn *fn;
     void *user;
+    pid_t thread; /* 0 if its mounts are unknown */
     struct zc_buf mounts;
     unsigned reads;
     uint64_t generation; /* of the own links, before the last read */
@@ -171,6 +174,39 @@ static bool check_repeats(struct link_check *c)
     return true;
 }
 
+/* The kernel gets the resolved target, so a later change of a local link cannot lead it elsewhere. */
+static void *check_resolve_locally(void *user)
+{
+    struct link_check *c = user;
+    zc_autofree char *target = local_links_resolve(&c->bounds, c->thread, c->target), *path = NULL;
+    if (!target || strlen(target) > VFS_LINK_TARGET_MAX ||
+        link_target_locate(&c->bounds, c->dir, target, &path) < 0) {
+        check_refuse(c);
+        return NULL;
+    }
+    free(c->target);
+    c->target = zc_steal_ptr(&target);
+    c->rewrites = link_target_climbs(path);
+    link_walk(c->src, &c->bounds, path, check_walked, c);
+    return NULL;
+}
+
+/* An absolute target may come back through a local link. That needs a thread, because another file
+ * system can hang. */
+static void check_outside(struct link_check *c)
+{
+    pthread_t thread;
+    if (*c->target != '/' || !c->thread) {
+        check_refuse(c);
+        return;
+    }
+    int r = zc_thread_start(&thread, check_resolve_locally, c);
+    if (r == 0)
+        pthread_detach(thread);
+    else
+        check_end(c, r, NULL);
+}
+
 static void check_decide(struct link_check *c)
 {
     zc_autofree char *path = NULL;
@@ -189,7 +225,7 @@ static void check_decide(struct link_check *c)
     } else if (check_repeats(c)) {
         return;
     } else if (r < 0) {
-        check_refuse(c);
+        check_outside(c);
     } else {
         c->rewrites = link_target_climbs(path);
         link_walk(c->src, &c->bounds, path, check_walked, c);
@@ -238,8 +274,8 @@ static void check_read(struct link_check *c)
     vfs_link_read(c->v, c->node, check_arrived, c);
 }
 
-void vfs_link_read_checked(struct zc_vfs *v, uint64_t node, const struct zc_buf *mounts,
-                           zc_vfs_target_fn *fn, void *user)
+void vfs_link_read_checked(struct zc_vfs *v, uint64_t node, pid_t thread,
+                           const struct zc_buf *mounts, zc_vfs_target_fn *fn, void *user)
 {
     struct link_check *c = malloc(sizeof(*c));
     if (c)
@@ -250,8 +286,10 @@ void vfs_link_read_checked(struct zc_vfs *v, uint64_t node, const struct zc_buf 
         fn(user, r, NULL);
         return;
     }
-    if (mounts && mounts->len)
+    if (mounts && mounts->len) {
+        c->thread = thread;
         zc_buf_add(&c->mounts, mounts->p, mounts->len);
+    }
     check_read(c);
 }
 

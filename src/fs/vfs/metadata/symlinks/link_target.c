@@ -66,14 +66,26 @@ static size_t target_split(const char *target, struct zc_buf *names)
     return ups;
 }
 
-/* Translates an absolute path of the caller to a path in this file system. */
-static int locate_absolute(const struct link_bounds *b, const char *path, char **out)
+/* Returns the innermost mount that contains an absolute path of the caller, or all zeros. */
+static struct bind_mount mount_find(const struct link_bounds *b, const char *path)
 {
     struct bind_mount best = {0};
     for (struct bind_mount m = {0}; mount_next(b->mounts, &m);) {
         if (path_is_within(path, m.point) && (!best.point || strlen(m.point) >= strlen(best.point)))
             best = m;
     }
+    return best;
+}
+
+bool link_target_is_mounted(const struct link_bounds *bounds, const char *path)
+{
+    return mount_find(bounds, path).point != NULL;
+}
+
+/* Translates an absolute path of the caller to a path in this file system. */
+static int locate_absolute(const struct link_bounds *b, const char *path, char **out)
+{
+    const struct bind_mount best = mount_find(b, path);
     if (!best.point)
         return -EXDEV;
     *out = path_join(best.root, strlen(best.root), path + strlen(best.point));

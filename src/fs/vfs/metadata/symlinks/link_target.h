@@ -22,6 +22,8 @@ struct link_bounds {
  * bounds through any of the mounts. */
 int link_target_locate(const struct link_bounds *bounds, const char *dir, const char *target,
                        char **out);
+/* Returns true if an absolute path of the caller is in one of the mounts. */
+bool link_target_is_mounted(const struct link_bounds *bounds, const char *path);
 /* Returns true if a path or a relative target has the component "..". */
 bool link_target_climbs(const char *path);
 /* Returns the shortest relative target that leads from `dir` to `path`, or NULL without memory. */
