@@ -1,51 +1,96 @@
 # SPDX-License-Identifier: Apache-2.0
 """Locks that show whether the process which has created a file still uses it.
 
-They are open file description locks. Unlike flock, they can be tested through a read-only descriptor on NFS, and do
-not concern --global-locks. Unlike other fcntl locks, they survive the close of another descriptor."""
+A file's unique name is reserved as an abstract socket address. That precedes the file, survives its replacement by a
+rename, and costs no request to a store, but reaches only one network namespace.
+
+For other containers and nodes, the file has an open file description lock. Unlike flock, it can be tested through a
+read-only descriptor on NFS, and does not concern --global-locks. Unlike other fcntl locks, it survives the close of
+another descriptor."""
 
 from __future__ import annotations
 
+import hashlib
 import os
+import socket
 import struct
-import weakref
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import BinaryIO
 
-_FLOCK = struct.Struct("hhqqi0q")  # the type, the range (all of the file) and the process
-_locked_files: weakref.WeakSet[BinaryIO] = weakref.WeakSet()
+_FLOCK = struct.Struct("hhqqi0q")  # the type, the range and the process
+_LOCKED_BYTE = 1 << 62  # beyond any data, because SMB's locks block reads and writes
+_held: set[int] = set()
 
 
 def _close_in_child() -> None:
-    """A DataLoader's worker would otherwise keep the lock, and the space of a deleted checkpoint."""
-    for file in list(_locked_files):
-        file.close()
+    """A DataLoader's worker would otherwise keep the locks, and the space of a deleted checkpoint."""
+    while _held:
+        os.close(_held.pop())
 
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_close_in_child)
 
 
-def open_locked(path: Path) -> BinaryIO:
-    """Opens a file for reading, and holds a shared lock until it is closed, if the file system has locks."""
+@contextmanager
+def _holding(descriptor: int | None) -> Iterator[None]:
+    if descriptor is not None:
+        _held.add(descriptor)
+    try:
+        yield
+    finally:
+        if descriptor is not None and descriptor in _held:
+            _held.remove(descriptor)
+            os.close(descriptor)
+
+
+def _address(path: Path) -> str:
+    return "\0zcache-saver-" + hashlib.sha256(os.fsencode(path.name)).hexdigest()
+
+
+def _request(kind: int) -> bytes:
+    return _FLOCK.pack(kind, os.SEEK_SET, _LOCKED_BYTE, 1, 0)
+
+
+@contextmanager
+def reserved(path: Path) -> Iterator[None]:
+    """Reserves a file's name, if the system has abstract sockets."""
+    descriptor = None
+    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reservation:
+        reservation.bind(_address(path))
+        descriptor = reservation.detach()
+    with _holding(descriptor):
+        yield
+
+
+def lock(descriptor: int, *, is_writer: bool) -> None:
+    """Locks a file until the descriptor is closed, if the file system has locks."""
     import fcntl
 
-    file = open(path, "rb", buffering=0)
-    _locked_files.add(file)
-    try:
-        fcntl.fcntl(file, fcntl.F_OFD_SETLK, _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0))
-    except (OSError, AttributeError):
-        pass
-    return file
+    with suppress(OSError, AttributeError):
+        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _request(fcntl.F_WRLCK if is_writer else fcntl.F_RDLCK))
+
+
+@contextmanager
+def open_locked(path: Path) -> Iterator[int | None]:
+    """Yields a locked descriptor for reading, or None if the file cannot be opened."""
+    descriptor = None
+    with suppress(OSError):
+        descriptor = os.open(path, os.O_RDONLY)
+    with _holding(descriptor):
+        if descriptor is not None:
+            lock(descriptor, is_writer=False)
+        yield descriptor
 
 
 def is_locked(path: Path) -> bool:
-    """Returns False also if the file cannot be opened, or the file system has no locks."""
+    """Returns whether a file is reserved or locked, and False if neither can be tested."""
     import fcntl
 
-    try:
-        with open(path, "rb", buffering=0) as file:
-            found = fcntl.fcntl(file, fcntl.F_OFD_GETLK, _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
-    except (OSError, AttributeError):
-        return False
-    return bool(_FLOCK.unpack(found)[0] != fcntl.F_UNLCK)
+    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
+        probe.connect(_address(path))
+        return True
+    with suppress(OSError, AttributeError), open(path, "rb", buffering=0) as file:
+        return bool(_FLOCK.unpack(fcntl.fcntl(file, fcntl.F_OFD_GETLK, _request(fcntl.F_WRLCK)))[0] != fcntl.F_UNLCK)
+    return False

@@ -6,8 +6,8 @@ Another thread renames it, which does wait, and then deletes older checkpoints. 
 name, so that it cannot publish the half-written file of another process.
 
 A save first deletes the temporary files that interrupted saves have left, because it may need their space. It spares
-those that a running saver has locked. Locks do not cross zcache mounts, nor the nodes of some other file systems, so
-a saver whose file has been deleted writes it again from its open descriptor."""
+those that a running saver has locked. On zcache and some other file systems, locks do not reach other nodes, so a
+saver whose complete file has been deleted writes it again from its open descriptor."""
 
 from __future__ import annotations
 
@@ -21,10 +21,11 @@ import warnings
 from collections.abc import Callable, Iterator
 from concurrent import futures
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NamedTuple
 
-from ._locks import is_locked, open_locked
+from ._locks import is_locked, lock, open_locked, reserved
 
 
 def _torch_save(state: Any, file: BinaryIO) -> None:
@@ -71,20 +72,16 @@ def _is_needless(number: int, stored: list[int], keep: int | None) -> bool:
     return number in stored or (keep is not None and sum(each > number for each in stored) >= keep)
 
 
-def _prune(directory: Path, suffix: str, number: int, keep: int) -> set[str]:
+def _prune(directory: Path, suffix: str, number: int, keep: int) -> None:
     """Deletes the files that checkpoint `number` makes obsolete. The temporary files go first, because zcache would
-    upload them before it deletes a checkpoint beside them. Another saver may still be writing one that is needed.
-    Returns the temporary files that remain."""
+    upload them before it deletes a checkpoint beside them. Another saver may still be writing one that is needed."""
     names = os.listdir(directory)
-    stored, remaining = [each for each in _numbers(names, suffix) if each <= number], set()
+    stored = [each for each in _numbers(names, suffix) if each <= number]
     for temporary, its_number in _temporaries(names, suffix).items():
         if its_number < number and _is_needless(its_number, stored, keep):
             _delete_leftover(directory / temporary)
-        else:
-            remaining.add(temporary)
     for old in stored[:-keep]:
         (directory / _name(old, suffix)).unlink(missing_ok=True)
-    return remaining
 
 
 def _is_overtaken(temporary: Path, suffix: str, number: int, keep: int | None) -> bool:
@@ -136,6 +133,19 @@ def newest_checkpoint(directory: str | os.PathLike[str], *, suffix: str = ".pt")
     return Path(directory, _name(numbers[-1], suffix)) if numbers else None
 
 
+class _Written(NamedTuple):
+    """A complete temporary file."""
+
+    path: Path
+    descriptor: int | None  # for reading, unless the file could not be opened
+    locks: ExitStack  # also closes the descriptor
+
+
+def _copy(descriptor: int, target: BinaryIO) -> None:
+    with open(descriptor, "rb", buffering=0, closefd=False) as source:
+        shutil.copyfileobj(source, target)
+
+
 class _Saver:
     """The files of one background_saver."""
 
@@ -164,43 +174,48 @@ class _Saver:
         for name in unused[-1:] + refused:
             _delete_leftover(self._directory / name)
 
-    def write(self, number: int, fill: Callable[[BinaryIO], object]) -> BinaryIO:
-        """Writes a temporary file, and returns it open for reading and locked."""
+    def write(self, number: int, fill: Callable[[BinaryIO], object]) -> _Written:
+        """Opens the file for reading only after its close, because `fill` may replace it by name, and some file
+        systems cannot open a file that is being written."""
         temporary = self._directory / _temporary_name(number, self._suffix)
         self._leftovers.add(temporary.name)
         self._has_failed = True  # until the rename has succeeded
-        with ExitStack() as on_failure:
+        with ExitStack() as locks:
+            locks.enter_context(reserved(temporary))
             with open(temporary, "wb") as file:
                 try:
-                    locked = on_failure.enter_context(open_locked(temporary))
+                    lock(file.fileno(), is_writer=True)
                     fill(file)
                 except BaseException:
                     with suppress(OSError):
                         temporary.unlink()  # or the close would make zcache upload the fragment
                     raise
-            on_failure.pop_all()
-        return locked
+            return _Written(temporary, locks.enter_context(open_locked(temporary)), locks.pop_all())
 
-    def _rename(self, file: BinaryIO, number: int) -> None:
-        temporary = Path(file.name)
+    def _rename(self, temporary: Path, number: int) -> None:
         try:
             _rename_durably(temporary, self._directory / _name(number, self._suffix))
-        except FileNotFoundError:
+        except FileNotFoundError as error:
             if not _is_overtaken(temporary, self._suffix, number, self._keep):
-                raise
+                raise FileNotFoundError(error.errno, "another process, such as a saver on another node, has deleted "
+                                        "the temporary file. Give each saver its own directory",
+                                        str(temporary)) from error
         self._leftovers.discard(temporary.name)
 
-    def publish(self, file: BinaryIO, number: int) -> None:
+    def publish(self, file: _Written, number: int) -> None:
         """Gives a result of write() its final name, closes it, and deletes older checkpoints."""
-        with file:
+        with file.locks:
             try:
-                self._rename(file, number)
+                self._rename(file.path, number)
             except FileNotFoundError:  # a saver that cannot see the lock has taken the file for a leftover
-                with self.write(number, lambda copy: shutil.copyfileobj(file, copy)) as second:
-                    self._rename(second, number)
+                if file.descriptor is None:
+                    raise
+                second = self.write(number, partial(_copy, file.descriptor))
+                with second.locks:
+                    self._rename(second.path, number)
         self._has_failed = False
         if self._keep is not None:
-            self._leftovers |= _prune(self._directory, self._suffix, number, self._keep)
+            _prune(self._directory, self._suffix, number, self._keep)
 
 
 @contextmanager

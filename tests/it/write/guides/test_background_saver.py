@@ -12,6 +12,7 @@ import random
 import re
 import select
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -19,6 +20,7 @@ from pathlib import Path
 
 import pytest
 from servers.filterproxy import Rejection
+from servers.s3 import BIN
 from support.data import MIB
 from support.guides import Guide
 from support.machine import require
@@ -60,7 +62,7 @@ threading.settrace(trace)
 with background_saver(directory, write_twice) as save:
     save(b"3\\0", 3)
 """
-STEPS = ["with open(", "    fill(file)", "thread.submit(", "return uploads", "os.replace(", "for old in",
+STEPS = ["with open(temporary", "    fill(file)", "thread.submit(", "return uploads", "os.replace(", "for old in",
          "_name(old, suffix)", "uploads.pop("]
 
 
@@ -182,6 +184,10 @@ def test_a_checkpoint_can_be_larger_than_the_cache(bucket):
     assert_stored(bucket, [3, 4], 72 * MIB)
 
 
+def refuse(*_):
+    raise OSError(errno.ENOLCK, "No locks available")
+
+
 def line_of(step):
     text = SOURCE.read_text("utf-8")
     return text[:text.index(step)].count("\n") + 1
@@ -250,7 +256,7 @@ def test_a_save_that_interrupts_another_is_stored_intact(bucket):
     assert bucket.contents()[key(1)] == b"\0from the handler"
 
 
-@pytest.mark.parametrize("place", ["mount", "local", "without locks"])
+@pytest.mark.parametrize("place", ["mount", "local", "without locks", "without sockets"])
 @pytest.mark.parametrize("starts_late", [False, True], ids=["running", "starting"])
 @pytest.mark.parametrize("second_saves, kept", [
     ([3], {3: b"halfhalf"}), ([2], {2: b"second", 3: b"halfhalf"}), ([4], {3: b"halfhalf", 4: b"second"}),
@@ -267,24 +273,96 @@ def test_a_second_saver_neither_tears_nor_fails_a_save(bucket, tmp_path, monkeyp
         spared.append(os.path.exists(file.name))
         os.write(file.fileno(), data)
 
-    def refuse(*_):
-        raise OSError(errno.ENOLCK, "No locks available")
-
     if place == "without locks":
         monkeypatch.setattr(fcntl, "fcntl", refuse)
+    elif place == "without sockets":  # as in another container
+        monkeypatch.setattr(socket.socket, "bind", refuse)
     top, spared = Path(bucket.mount(), "run") if place == "mount" else tmp_path, []
     with contextlib.ExitStack() as savers:
         running = savers.enter_context(background_saver(top, write_bytes))
         savers.enter_context(background_saver(top, write_halves))(b"half", 3)
-    if place == "without locks" and starts_late and second_saves == [3]:
-        kept = {3: b"second"}
-    assert place == "without locks" or spared == [3 in kept]
+    assert spared == [3 in kept]
     assert {path.name: path.read_bytes() for path in top.iterdir()} == {
         Path(key(number)).name: data for number, data in kept.items()}
 
 
+def replace_by_name(data, file):
+    """Works like safetensors' save_file(data, file.name)."""
+    own = Path(file.name).with_name(".tmpa8Fk2q")
+    own.write_bytes(data)
+    own.replace(file.name)
+
+
+@pytest.mark.parametrize("place", ["mount", "local", "other node"])
+def test_a_write_that_replaces_its_file_is_published_whole_or_fails(bucket, tmp_path, monkeypatch, place):
+    def write(data, file):
+        replace_by_name(data, file)
+        with background_saver(top, write_bytes) as second:
+            second(b"second", 1)
+
+    top, outcome = Path(bucket.mount(), "run") if place == "mount" else tmp_path, contextlib.nullcontext()
+    if place == "other node":
+        monkeypatch.setattr(socket.socket, "bind", refuse)
+        outcome = pytest.raises(FileNotFoundError, match="Give each saver its own directory")
+    with outcome, background_saver(top, write) as save:
+        save(b"first", 5)
+    assert [path.read_bytes() for path in sorted(top.iterdir())] == [b"second", b"first"][:1 + (place != "other node")]
+
+
+@pytest.mark.parametrize("replaces", [False, True], ids=["descriptor", "name"])
+def test_a_complete_file_that_another_node_deletes_is_written_again(tmp_path, monkeypatch, replaces):
+    def delete_first(source, target):
+        monkeypatch.undo()
+        os.unlink(source)
+        os.replace(source, target)
+
+    def write(data, file):
+        (replace_by_name if replaces else write_bytes)(data, file)
+        monkeypatch.setattr(os, "replace", delete_first)
+
+    with background_saver(tmp_path, write) as save:
+        save(b"whole", 1)
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [b"whole"]
+
+
+def test_a_running_saver_spares_a_file_whose_locks_it_cannot_see(tmp_path):
+    other = tmp_path / "checkpoint-000000009.pt.tmp.1"
+    with background_saver(tmp_path, write_bytes) as save:
+        other.touch()
+        for number in 1, 2:
+            save(b"", number)
+    assert other.exists()
+
+
+def test_no_lock_covers_the_data(tmp_path):
+    """On SMB, such a lock would block the saver's own writes."""
+    def write(_, file):
+        with open(file.name, "r+b") as other:
+            fcntl.lockf(other, fcntl.LOCK_EX | fcntl.LOCK_NB, 1 << 50)
+
+    with background_saver(tmp_path, write) as save:
+        save(None, 1)
+
+
+@pytest.mark.full
+def test_a_saver_works_on_a_file_system_that_cannot_read_a_file_during_its_write(tmp_path):
+    store, top = tmp_path / "store", tmp_path / "mount"
+    store.mkdir()
+    top.mkdir()
+    command = [Path(BIN, "rclone"), "mount", "--config", os.devnull, "--cache-dir", tmp_path / "cache", store, top]
+    with subprocess.Popen(command) as rclone:
+        try:
+            wait_for(top.is_mount)
+            with background_saver(top, write_bytes) as save:
+                for number in 1, 2, 3:
+                    save(b"%d" % number, number)
+        finally:
+            rclone.terminate()
+    assert [path.read_bytes() for path in sorted(store.iterdir())] == [b"2", b"3"]
+
+
 @pytest.mark.parametrize("second_number", [3, 4])
-def test_a_saver_on_another_mount_neither_tears_nor_fails_a_save(bucket, second_number):
+def test_a_saver_on_another_node_neither_tears_nor_fails_a_save(bucket, monkeypatch, second_number):
     """The store shows a mount's first large save under its temporary name, until it has been copied."""
     def hold_copy(request):
         if request.headers["x-amz-copy-source"]:
@@ -295,7 +373,9 @@ def test_a_saver_on_another_mount_neither_tears_nor_fails_a_save(bucket, second_
     bucket.proxy.lock, bucket.proxy.filter = contextlib.nullcontext(), hold_copy
     with background_saver(Path(bucket.mount(), "run"), write_bytes) as first:
         try:
-            upload = first(data, 3)
+            with monkeypatch.context() as patch:
+                patch.setattr(socket.socket, "bind", refuse)
+                upload = first(data, 3)
             assert copying.wait(HANG_S) and any(".tmp" in name for name in bucket.contents())
             with background_saver(Path(bucket.mount(), "run"), write_bytes) as second:
                 second(b"second", second_number)
@@ -383,6 +463,22 @@ def test_a_forked_worker_does_not_keep_the_checkpoint_open(tmp_path):
     with background_saver(tmp_path, write) as save:
         save(b"", 1)
     assert descriptors == [1], "only the descriptor that write() has got"
+
+
+def test_a_forked_worker_does_not_keep_the_name_reserved(tmp_path):
+    def sockets():
+        return {path for link in Path("/proc/self/fd").iterdir() if "socket:" in (path := os.path.realpath(link))}
+
+    def write(_, file):
+        assert len(sockets()) == len(before) + 1
+        if not (pid := os.fork()):
+            os._exit(len(sockets()) != len(before))
+        assert os.waitpid(pid, 0)[1] == 0
+
+    before = sockets()
+    with background_saver(tmp_path, write) as save:
+        save(b"", 1)
+    assert sockets() == before
 
 
 def test_a_save_lists_its_directory_at_most_once(tmp_path, monkeypatch):
