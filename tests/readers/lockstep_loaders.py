@@ -95,10 +95,35 @@ def accelerated_shuffle(sizes):
     return accelerated(loader, even_batches=False, use_seedable_sampler=True, data_seed=1)
 
 
+class Two:
+    """Two loaders with one state. The second has the given numbers of batches, and is the older one if `swapped`."""
+
+    def __init__(self, create, sizes, second_sizes, swapped=False):
+        order = -1 if swapped else 1
+        self.first, self.second = [create(each) for each in [sizes, second_sizes][::order]][::order]
+
+    def state_dict(self):
+        return {name: loader.state_dict() for name, loader in vars(self).items()}
+
+    def load_state_dict(self, state):
+        for name, loader in vars(self).items():
+            loader.load_state_dict(state[name])
+
+
+def stream(sizes):
+    return StatefulDataLoader(Stream(own(sizes)), batch_size=None)
+
+
+SHORT = [2, 3, 2]
 LOADERS = {
     "plain": plain,
     "shuffled": shuffled,
-    "stream": lambda sizes: StatefulDataLoader(Stream(own(sizes)), batch_size=None),
+    "stream": stream,
+    "two": lambda sizes: Two(plain, sizes, sizes),
+    "long-short": lambda sizes: Two(plain, sizes, SHORT),
+    "short-long": lambda sizes: Two(plain, sizes, SHORT, swapped=True),
+    "two-streams": lambda sizes: Two(stream, sizes, SHORT),
+    "two-accelerated": lambda sizes: Two(accelerated_shard, sizes, sizes),
     "queue": lambda sizes: StatefulDataLoader(Queue(own(sizes)), batch_size=None),
     "pickling": lambda sizes: plain(sizes, Pickling),
     "converting": lambda sizes: plain(sizes, Converting),
@@ -125,13 +150,20 @@ def generator(loader):
     yield from loader
 
 
-def reading_ahead(loader):
+def endless(loader):
+    while True:
+        yield from loader
+
+
+def filtered(loader):
+    """A generator expression creates the loader's iterator at once, like enumerate and zip."""
+    return (batch for batch in loader if batch != dist.get_rank())
+
+
+def pairs(loader):
     batches = iter(loader)
-    ahead = list(itertools.islice(batches, 1))
-    for batch in batches:
-        ahead.append(batch)
-        yield ahead.pop(0)
-    yield from ahead
+    while pair := list(itertools.islice(batches, 2)):
+        yield pair
 
 
 def bar(loader):
@@ -153,5 +185,11 @@ WRAPPERS = {
     "generator": generator,
     "generator-on-0": lambda loader: loader if dist.get_rank() else generator(loader),
     "enumerate": enumerate,  # creates the loader's iterator before in_lockstep is called
-    "ahead": reading_ahead,
+    "pairs": pairs,
+    "filter": filtered,
+    "filter-lazily": lambda loader: (yield from filtered(loader)),
+    "zip": lambda both: zip(both.first, both.second),
+    "zip-strict": lambda both: zip(both.first, both.second, strict=True),
+    "zip-cycled": lambda both: zip(both.first, endless(both.second)),
+    "zip-cycled-lazily": lambda both: (yield from zip(both.first, endless(both.second))),
 }

@@ -17,7 +17,8 @@ run. SETTINGS is a JSON object:
     shared      all ranks load the state of one, which is each rank in turn
     apart       one rank, which is each in turn, has saved one step later than the others
     unwrapped   the resumed job passes the loader itself, as an error message advises
-    weighted    batches with the weight 0 may differ"""
+    weighted    batches with the weight 0 may differ
+    within      no checkpoint is one of an epoch's last step or its end"""
 
 import copy
 import importlib.util
@@ -91,6 +92,10 @@ class Case:
         elif "shared" in self.words:
             for (done, epoch, state), rank in itertools.product(checkpoints, ranks):
                 yield (done, epoch, from_all_ranks(state)[rank]), done
+        elif "within" in self.words:
+            for checkpoint in checkpoints:
+                if checkpoint[0] % (checkpoints[-1][0] // EPOCHS):
+                    yield checkpoint, checkpoint[0]
         else:
             for checkpoint in checkpoints:
                 yield checkpoint, checkpoint[0]
@@ -103,7 +108,9 @@ class Case:
         whole, checkpoints = self.train(writer, self.create(), 0, self.wrapper)
         reader = RELEASES["0.10"] if "rollback" in self.words else zcache
         wrapper = "bare" if "unwrapped" in self.words else self.wrapper
-        assert sum(from_all_ranks(sum(weight > 0 for _, weight in whole))) == EPOCHS * sum(self.sizes), whole
+        batches = {"pairs": [(size + 1) // 2 for size in self.sizes], "filter": [size - 1 for size in self.sizes]}
+        trained = sum(from_all_ranks(sum(weight > 0 for _, weight in whole)))
+        assert trained == EPOCHS * sum(batches.get(self.wrapper.split("-")[0], self.sizes)), whole
         for (done, epoch, state), latest in self.starts(checkpoints):
             if "resaved" in self.words:
                 state = self.create(state).state_dict()

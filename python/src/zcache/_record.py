@@ -10,15 +10,14 @@ from __future__ import annotations
 import re
 from typing import Any, NamedTuple
 
-_TEMPLATE = "in_lockstep rank={} step={} position={} taken={} {}"
-_PATTERN = re.compile(_TEMPLATE.format(*["([0-9]{1,18})"] * 4, "(new|last|repeated)"))
+_TEMPLATE = "in_lockstep rank={} step={} position={} {}"
+_PATTERN = re.compile(_TEMPLATE.format(*["([0-9]{1,18})"] * 3, "(new|last|repeated)"))
 
 
 class Record(NamedTuple):
     rank: int
     step: int  # the steps of the epoch so far; 0 after its end
     position: int  # the loader's position, which reveals an outdated record
-    taken: int  # the batches that in_lockstep has taken from the current pass, through any wrappers
     batch: str  # the step's batch: "new", "repeated", or "last" if the loader knew that no new batch follows
 
 
@@ -32,7 +31,7 @@ class Progress(NamedTuple):
 
 def parse(seed: object) -> Record | None:
     match = _PATTERN.fullmatch(seed) if isinstance(seed, str) else None
-    return Record(int(match[1]), int(match[2]), int(match[3]), int(match[4]), match[5]) if match else None
+    return Record(int(match[1]), int(match[2]), int(match[3]), match[4]) if match else None
 
 
 def progress_of(state: dict[str, Any] | None) -> Progress:

@@ -21,19 +21,20 @@ if TYPE_CHECKING:
 class _Problem(IntEnum):
     NONE = 0
     HIDDEN = 1
-    MISALIGNED = 2
+    RESTARTED = 2
     FOREIGN = 3
     OTHER_STEP = 4
     MISCOUNTED = 5
+    TOO_SHORT = 6
+    SPENT = 7
 
 
 _UNWRAP = "Pass the StatefulDataLoader itself, and wrap the result of in_lockstep instead"
 _MESSAGES = {
     _Problem.HIDDEN: "the loader of rank {rank} is inside a wrapper, such as a generator, in which its repeated "
                      f"batches cannot be restored. {_UNWRAP}",
-    _Problem.MISALIGNED: "the loader of rank {rank} was inside a wrapper that reads ahead, drops or combines batches, "
-                         f"so its state does not tell which batches were trained. {_UNWRAP}. The epoch then "
-                         "continues after the last batch that the wrapper had read",
+    _Problem.RESTARTED: "the loader of rank {rank} was inside a wrapper that had read it to its end, so it would start "
+                        f"again in the middle of the epoch. {_UNWRAP}, or resume from another checkpoint",
     _Problem.FOREIGN: "rank {rank} has loaded the loader state of another rank, but the ranks have different numbers "
                       "of batches. Save and load a separate state for each rank",
     _Problem.OTHER_STEP: "the loader of rank {rank} continues after step {step} of the epoch, but that of rank "
@@ -42,6 +43,12 @@ _MESSAGES = {
                          "loader state to restart the epoch",
     _Problem.MISCOUNTED: "torchdata has skipped too many batches on rank {rank}, because its state was saved after a "
                          "restore, and not after a step of in_lockstep. Resume from an earlier checkpoint",
+    _Problem.TOO_SHORT: "the stream of rank {rank} ends before the position in its state. Either it has loaded the "
+                        "loader state of another rank, or its data has changed. Save and load a separate state for "
+                        "each rank, or load no loader state to restart the epoch",
+    _Problem.SPENT: "the loader of rank {rank} is inside a wrapper, such as zip or islice, that stopped before the "
+                    "loader's end, and the rest of that pass has no batch. Load no loader state that was saved after "
+                    "an epoch, or let the wrapper reach the loader's end, as zip does with strict=True",
 }
 
 
@@ -54,6 +61,7 @@ class _Report(NamedTuple):
     is_finished: int
     has_new_batch: int
     has_no_batch: int  # not even one to repeat
+    is_spent: int  # the reason for that is a loader which has continued a pass
 
 
 def total(numbers: Any, device: str | Device) -> Any:
@@ -76,10 +84,8 @@ def _gather(numbers: Iterable[int], device: str | Device) -> list[list[int]]:
 def _problem(passes: Passes[Any], record: Record, rank: int) -> _Problem:
     """Checks a state that was saved within an epoch."""
     position, is_finished, _ = passes.restored
-    if passes.is_hidden and is_finished and record.batch == "repeated":
-        return _Problem.HIDDEN
-    if passes.is_hidden and position != record.taken:
-        return _Problem.MISALIGNED
+    if passes.is_hidden and is_finished and record.batch != "last":
+        return _Problem.HIDDEN if record.batch == "repeated" else _Problem.RESTARTED
     if passes.is_replayed and position != record.position:
         return _Problem.MISCOUNTED
     if record.rank == rank:
@@ -98,8 +104,12 @@ def _report(passes: Passes[Any], rank: int) -> _Report:
     problem = _problem(passes, record, rank) if record and record.step and step else _Problem.NONE
     if record and record.batch == "repeated" and position and not is_finished and not passes.can_restart:
         problem = _Problem.HIDDEN
+    if passes.is_too_short:
+        problem = _Problem.TOO_SHORT
     has_new_batch = bool(record and record.batch == "new" and not passes.is_empty)
-    return _Report(problem, step, position, is_finished, has_new_batch, passes.is_empty and not passes.can_restart)
+    has_no_batch = passes.is_empty and not passes.can_restart
+    return _Report(problem, step, position, is_finished, has_new_batch, has_no_batch,
+                   has_no_batch and passes.has_continued)
 
 
 def _check(problems: list[int], steps: list[int]) -> None:
@@ -126,9 +136,10 @@ def _has_at_most(passes: Passes[Any], limit: int | None, device: str | Device) -
     return limit is None or (length or 0) <= limit
 
 
-def _start_epoch(passes: Passes[Any], was_repeating: bool) -> tuple[int, bool]:
+def _start_epoch(passes: Passes[Any], reports: list[_Report], was_repeating: bool) -> tuple[int, bool]:
     """Skips the rest of a repetition in which the previous epoch has ended. Some data sets and samplers also continue
     a finished pass, which is then empty."""
+    _check([_Problem.SPENT if report.is_spent else _Problem.NONE for report in reports], [0] * len(reports))
     if passes.is_empty or (was_repeating and not passes.restored.is_finished):
         passes.skip()
     return 0, False
@@ -141,19 +152,21 @@ def _without_records(passes: Passes[Any], reports: list[_Report], rank: int, dev
     if not has_ended and min(positions) == step:
         return step, bool(own.is_finished)
 
-    problem, limit = _Problem.NONE, None
-    if passes.is_hidden and own.position and (not own.is_finished if has_ended else own.position < step):
+    problem, limit, is_behind = _Problem.NONE, None, own.position < step
+    if not has_ended and not passes.can_restart and not passes.is_empty and not own.is_finished:
+        is_behind = False  # a generator never repeats its loader, but may have dropped fewer batches than others
+    if passes.is_hidden and own.position and (not own.is_finished if has_ended else is_behind):
         problem = _Problem.HIDDEN
     elif not has_ended and not own.position:
         problem = _Problem.OTHER_STEP
-    elif not has_ended and own.position < step and not own.is_finished:
+    elif not has_ended and is_behind and not own.is_finished:
         limit = step - own.position  # a whole pass precedes a repetition
     if not _has_at_most(passes, limit, device):
         problem = _Problem.OTHER_STEP
     _check([each for [each] in _gather([problem], device)], positions)
     if not has_ended:
-        return step, bool(own.is_finished) or own.position < step
-    return _start_epoch(passes, was_repeating=bool(own.position))
+        return step, bool(own.is_finished) or is_behind
+    return _start_epoch(passes, reports, was_repeating=bool(own.position))
 
 
 def resume(passes: Passes[Any], rank: int, device: str | Device) -> tuple[int, bool]:
@@ -170,4 +183,5 @@ def resume(passes: Passes[Any], rank: int, device: str | Device) -> tuple[int, b
     record = passes.restored.record
     if record and steps[rank]:
         return steps[rank], record.batch != "new"
-    return _start_epoch(passes, was_repeating=bool(record and record.batch == "repeated" and reports[rank].position))
+    was_repeating = bool(record and record.batch == "repeated" and reports[rank].position)
+    return _start_epoch(passes, reports, was_repeating)

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The search for torchdata's StatefulDataLoader inside the wrappers that a job passes to in_lockstep.
 
-The wrappers of tqdm and Accelerate name their loader. Behind any other wrapper the loader is *hidden*: it is the one
-among all loaders of the process that advances when the wrapper yields its first batch."""
+The wrappers of tqdm and Accelerate name their loader. Behind any other wrapper the loader is *hidden*: the wrapper's
+loaders are those of the process that advance when it yields its first batch."""
 
 from __future__ import annotations
 
@@ -63,6 +63,7 @@ class Watch:
             else:
                 loader.next_iter_state = self._state
         self._pass, self._before = self._current_pass(), self._counters()
+        self.was_in_pass = bool(position and not is_finished)
         if not is_hidden and _record.progress_of(self._state).position:
             self._state = copy.deepcopy(self._state)  # a data set may modify the state that it has loaded
 
@@ -81,3 +82,14 @@ class Watch:
     def state(self) -> dict[str, Any] | None:
         """Returns the state from which the loader has continued, if any."""
         return None if self._is_in_use and self._current_pass() is not self._pass else self._state
+
+    def saved_step(self) -> int:
+        record = _record.progress_of(self.state()).record
+        return record.step if record else 0
+
+
+def in_use(watches: list[Watch], is_empty: bool) -> list[Watch]:
+    """Returns a wrapper's loaders after the attempt to fetch its first batch. If zip has no batch left, it does not
+    touch its later loaders, but their states have the same step."""
+    steps = {each.saved_step() for each in watches if is_empty and each.has_advanced()} - {0}
+    return [each for each in watches if each.has_advanced() or (each.was_in_pass and each.saved_step() in steps)]

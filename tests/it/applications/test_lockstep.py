@@ -16,7 +16,8 @@ from support.releases import RELEASE_0_9, RELEASE_0_10, release_files
 sys.path.insert(0, f"{ROOT}/python/src")
 from zcache import _record  # noqa: E402
 
-EQUAL, HIDDEN, MISALIGNED = "equal", "inside a wrapper, such as a generator", "inside a wrapper that reads ahead"
+EQUAL, HIDDEN, RESTARTED = "equal", "inside a wrapper, such as a generator", "a wrapper that had read it to its end"
+SPENT = "stopped before the loader's end"
 OTHER_STEP, FOREIGN = "save its StatefulDataLoader after the same step", "the loader state of another rank"
 UNEVEN, EVEN = "2,5,4", "3,3,3"
 LOADERS = ["plain", "shuffled", "stream", "queue", "pickling", "converting"]
@@ -30,6 +31,8 @@ QUICK = {
     **cases({EQUAL}, UNEVEN, ["pickling"], ["tqdm.auto"], ["", "inspected"]),
     **cases({EQUAL}, UNEVEN, ["stream"], words=["0.10"]),
     **cases({OTHER_STEP}, EVEN, ["plain"], words=["apart"]),
+    **cases({EQUAL}, EVEN, ["plain"], ["filter"]),
+    **cases({EQUAL, FOREIGN}, "1,2,2", ["stream"], words=["shared"]),
 }
 GRID = {
     **cases({EQUAL}, UNEVEN, LOADERS, words=["", "inspected", "resaved", "0.10"]),
@@ -44,7 +47,15 @@ GRID = {
     **cases({EQUAL, HIDDEN, OTHER_STEP}, UNEVEN, ["plain"], ["enumerate"]),
     **cases({EQUAL}, UNEVEN, ["plain"], ["generator", "enumerate", "class"], ["unwrapped weighted"]),
     **cases({EQUAL}, UNEVEN, ["plain"], ["generator", "class"], ["0.10 unwrapped weighted"]),
-    **cases({EQUAL, MISALIGNED}, EVEN, ["plain"], ["ahead"]),
+    **cases({EQUAL}, "4,4,4", ["plain", "stream"], ["pairs", "filter-lazily"], ["", "0.10 within"]),
+    **cases({EQUAL}, "4,4,4", ["plain", "stream"], ["filter"]),
+    **cases({EQUAL}, "4,4,4", ["plain"], ["filter"], ["0.10 within"]),
+    **cases({EQUAL, RESTARTED}, EVEN, ["plain"], ["pairs"]),
+    **cases({EQUAL}, "6,6,6", ["long-short", "short-long", "two-streams"], ["zip-cycled", "zip-cycled-lazily"]),
+    **cases({EQUAL}, "6,6,6", ["long-short", "short-long"], ["zip-cycled", "zip-cycled-lazily"], ["0.10 within"]),
+    **cases({EQUAL, SPENT}, EVEN, ["two"], ["zip"], ["", "0.10"]),
+    **cases({EQUAL}, EVEN, ["two"], ["zip-strict"]),
+    **cases({EQUAL, FOREIGN}, "2,4,4", ["stream"], ["bare", "tqdm"], ["shared"]),
     **cases({EQUAL, FOREIGN}, "2,4,4", ["plain"], words=["shared"]),
     **cases({OTHER_STEP}, UNEVEN, ["plain", "stream"], ["bare", "tqdm.auto", "class"], ["apart"]),
     **cases({EQUAL, OTHER_STEP}, "5,5,5", ["plain", "stream"], words=["apart 0.10"]),
@@ -61,6 +72,7 @@ FRAMEWORKS = {
     **cases({EQUAL, FOREIGN}, "3,2,2", ["accelerate-shuffle"], words=["shared"]),
     **cases({OTHER_STEP}, UNEVEN, ["accelerate"], words=["apart"]),
     **cases({EQUAL}, EVEN, ["accelerate-dispatch"]),
+    **cases({EQUAL}, EVEN, ["two-accelerated"], ["zip"]),
 }
 
 
@@ -79,7 +91,7 @@ def parts(name, pytorch, expected, mark, count):
 
 @pytest.mark.parametrize(("pytorch", "expected"), [
     pytest.param("debian", QUICK, id="quick", marks=pytest.mark.in_gate),
-    *parts("debian", "debian", GRID, pytest.mark.nightly, 2), *parts("current", "current", GRID, pytest.mark.full, 2),
+    *parts("debian", "debian", GRID, pytest.mark.nightly, 3), *parts("current", "current", GRID, pytest.mark.full, 3),
     *parts("workers", "current", WORKERS, pytest.mark.full, 3),
     *parts("frameworks", "current", FRAMEWORKS, pytest.mark.full, 2)])
 def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one_or_is_refused(zc, pytorch, expected):
@@ -96,6 +108,12 @@ def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one_or_is_re
     assert not wrong, "\n".join(map(str, wrong.items()))
 
 
+@pytest.mark.full
+def test_an_epoch_leaves_accelerate_outside_its_loader(zc):
+    for results in run_ranks(zc, "lockstep_accelerate.py", [[]] * 2, python_of("writers-full")):
+        assert results == [{"steps": 3, "in_dataloader": False, "iteration": epoch} for epoch in (1, 2)]
+
+
 @pytest.mark.nightly
 def test_an_idle_rank_repeats_its_data_and_records_that_in_its_state(zc):
     """A weight of 0 does not stop the running statistics of batch normalization, so it repeats more than one batch."""
@@ -106,21 +124,21 @@ def test_an_idle_rank_repeats_its_data_and_records_that_in_its_state(zc):
     assert short["other loader is untouched"] and short["empty"].startswith("rank 0 has no samples")
     assert "torchdata has skipped too many batches" in short["miscounted"]
     # Checkpoints contain these strings, so later releases must understand them.
-    assert short["records"] == ["in_lockstep rank=0 step=1 position=1 taken=1 new",
-                                "in_lockstep rank=0 step=2 position=2 taken=2 new",
-                                "in_lockstep rank=0 step=3 position=1 taken=1 repeated",
-                                "in_lockstep rank=0 step=4 position=2 taken=2 repeated",
-                                "in_lockstep rank=0 step=5 position=1 taken=1 repeated",
-                                "in_lockstep rank=0 step=0 position=1 taken=1 repeated"]
-    assert long["records"][-1] == "in_lockstep rank=1 step=0 position=5 taken=0 last"
+    assert short["records"] == ["in_lockstep rank=0 step=1 position=1 new",
+                                "in_lockstep rank=0 step=2 position=2 new",
+                                "in_lockstep rank=0 step=3 position=1 repeated",
+                                "in_lockstep rank=0 step=4 position=2 repeated",
+                                "in_lockstep rank=0 step=5 position=1 repeated",
+                                "in_lockstep rank=0 step=0 position=1 repeated"]
+    assert long["records"][-1] == "in_lockstep rank=1 step=0 position=5 last"
 
 
 @pytest.mark.nightly
 def test_a_damaged_record_is_valid_or_ignored():
-    text = "in_lockstep rank=1 step=30 position=4 taken=5 repeated"
-    assert _record.parse(text) == (1, 30, 4, 5, "repeated")
+    text = "in_lockstep rank=1 step=30 position=4 repeated"
+    assert _record.parse(text) == (1, 30, 4, "repeated")
     assert [_record.parse(other) for other in (None, 7, b"", text + "\n", text.replace("30", "9" * 5000))] == [None] * 5
     for _ in range(10000):
         start, end = sorted(random.choices(range(len(text) + 1), k=2))
         record = _record.parse(text[:start] + "".join(random.choices("09 -=\0\u0663n", k=end % 3)) + text[end:])
-        assert record is None or (min(record[:4]) >= 0 and record.batch == "repeated")
+        assert record is None or (min(record[:3]) >= 0 and record.batch == "repeated")
