@@ -457,6 +457,10 @@ void vfs_op_end(struct zc_vfs *v, struct vfs_op *op);
 void vfs_ops_cancel(struct zc_vfs *v, const struct zc_vfs_source *src);
 void vfs_ops_wait(struct zc_vfs *v, const struct zc_vfs_source *src);
 
+/* Like zc_vfs_lookup_current, but never downloads (lookup.c). */
+void vfs_lookup_current(struct zc_vfs *v, uint64_t parent, const char *name, pid_t thread,
+                        zc_vfs_lookup_fn *fn, void *user);
+
 /* A name lock (name_lock.c), either granted to an operation or waiting. */
 struct vfs_name_lock {
     struct zc_list link; /* in zc_vfs.name_locks or zc_vfs.name_lock_waiters */

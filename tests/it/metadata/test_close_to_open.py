@@ -288,7 +288,14 @@ def test_an_open_succeeds_although_the_file_is_replaced_after_each_query(zc, buc
     assert m.read("progress") == b"7"
 
 
-def test_credentials_that_may_not_read_can_still_replace_and_delete(zc, bucket):
+def test_an_object_that_needs_another_key_has_attributes(zc, bucket):
+    bucket.put("theirs", b"stored")
+    m = mount(zc, bucket, "--writable")
+    bucket.proxy.filter = lambda request: Rejection(400, "InvalidRequest") if request.key == "theirs" else None
+    assert [os.stat(m.join("theirs")).st_size for _ in range(2)] == [6, 6]
+
+
+def test_a_file_that_may_not_be_read_can_still_be_replaced_and_deleted(zc, bucket):
     bucket.put("theirs", b"stored")
     m = mount(zc, bucket, "--writable")
     bucket.proxy.filter = lambda request: DENIED if request.operation in ("HeadObject", "GetObject") else None

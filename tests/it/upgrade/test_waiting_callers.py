@@ -57,7 +57,8 @@ def test_callers_killed_around_a_handover_exit_and_keep_their_saves(keeper, outa
         keeper("10m")
     zc.pid_namespace = invisible
     rows = [(when, call) for when in ("before", "during", "after", "never") for call in ("close", "fsync")]
-    outage.start({f"{directory}/f": OLD for directory in ("first", "idle", *map("/".join, rows))})
+    # If all objects were equal, but not from the same second, the first daemon would distrust their ETag.
+    outage.start({"other": b"other"} | {f"{directory}/f": OLD for directory in ("first", "idle", *map("/".join, rows))})
     jobs = {row: outage.job("/".join(row), *CALLS[row[1]][:2]) for row in rows}
     first = outage.job("first", *CALLS["close"][:2])
     idle = outage.job("idle", CALLS["exit"][0] + "; written('f')", "")

@@ -14,7 +14,7 @@
  * directory is small. Only files that this mount is writing, scans (scan.h) and the directories of
  * recent.h are answered from the table.
  */
-#include "fs/vfs/metadata/current/raced_open.h"
+#include "backend/layers/layers.h"
 #include "fs/vfs/metadata/current/recent.h"
 #include "fs/vfs/metadata/current/scan.h"
 #include "fs/vfs/metadata/entries/entries.h"
@@ -285,9 +285,10 @@ static void lookup_stat_done(struct zc_req *req, int err)
     if ((differs || added) && vfs_listing_can_be_contradicted(d))
         vfs_contradiction_note(l->v, d);
     /* A listing finds a link of that name, and also the lock of a rename that is replacing d. It needs
-     * no permission to read the file. */
+     * neither the permission nor the key to read the file. */
+    bool refused = err == -EACCES || (lookup_is_outage(err) && !zc_error_is_retryable(err));
     bool lists = l->mode == LOOKUP_CURRENT && !l->listed &&
-                 (err == -EACCES || (err == LOOKUP_LINK && lookup_prefers_listing(d)));
+                 (refused || (err == LOOKUP_LINK && lookup_prefers_listing(d)));
     vfs_query_end(d, &l->query);
     vfs_dir_check_invariants(l->v, d);
     pthread_mutex_unlock(&d->lock);
@@ -297,7 +298,7 @@ static void lookup_stat_done(struct zc_req *req, int err)
         lookup_note_key(l, &node);
     if (lists) {
         l->wait.since_ns = zc_now_ns();
-        l->wait.brief = err != -EACCES;
+        l->wait.brief = !refused;
         vfs_list(l->v, d, &l->wait);
         return;
     }
@@ -589,11 +590,10 @@ void zc_vfs_revalidate(struct zc_vfs *v, uint64_t parent, const char *name, zc_v
     lookup_begin(v, parent, name, LOOKUP_REVALIDATE, VFS_NO_THREAD, fn, user);
 }
 
-void zc_vfs_lookup_current(struct zc_vfs *v, uint64_t parent, const char *name, pid_t thread,
-                           zc_vfs_lookup_fn *fn, void *user)
+void vfs_lookup_current(struct zc_vfs *v, uint64_t parent, const char *name, pid_t thread,
+                        zc_vfs_lookup_fn *fn, void *user)
 {
-    if (!vfs_raced_lookup(v, parent, name, fn, user))
-        lookup_begin(v, parent, name, LOOKUP_CURRENT, thread, fn, user);
+    lookup_begin(v, parent, name, LOOKUP_CURRENT, thread, fn, user);
 }
 
 void zc_vfs_forget_all(struct zc_vfs *v, uint64_t node, uint64_t n)

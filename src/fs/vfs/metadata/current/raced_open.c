@@ -1,19 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The raced name of a directory, and the lookup that downloads its file. */
+/* The lookup of an application, which downloads the file of a raced name. */
 #include "fs/vfs/metadata/current/raced_open.h"
 
-#include "base/digest.h"
 #include "fs/vfs/metadata/entries/entries.h"
 
 #include <errno.h>
 #include <string.h>
 
-#define RACED_NS ZC_NS_PER_S
 #define RACED_DOWNLOADS 16
 
 struct raced_lookup {
     struct zc_vfs *v;
     uint64_t parent;
+    pid_t thread;
     unsigned downloads;
     struct zc_node node; /* a reference, during the download */
     struct zc_object *o;
@@ -22,22 +21,6 @@ struct raced_lookup {
     void *user;
     char name[];
 };
-
-void vfs_raced_note(struct vfs_dir *d, const char *name)
-{
-    zc_assert_locked(&d->lock);
-    if (!vfs_is_close_to_open(d))
-        return;
-    d->raced.name_hash = zc_hash64(0, name, strlen(name));
-    d->raced.until_ns = zc_now_ns() + RACED_NS;
-}
-
-bool vfs_is_raced(const struct vfs_dir *d, const char *name)
-{
-    zc_assert_locked(&d->lock);
-    return d->raced.until_ns && zc_now_ns() < d->raced.until_ns &&
-           d->raced.name_hash == zc_hash64(0, name, strlen(name));
-}
 
 static void raced_found(void *user, int err, const struct zc_node *node);
 
@@ -58,7 +41,7 @@ static void raced_downloaded(struct zc_waiter *w, int err)
     }
     zc_vfs_stale(r->v, r->node.id);
     zc_vfs_forget(r->v, r->node.id, 1);
-    zc_vfs_revalidate(r->v, r->parent, r->name, raced_found, r);
+    vfs_lookup_current(r->v, r->parent, r->name, r->thread, raced_found, r);
 }
 
 static void raced_found(void *user, int err, const struct zc_node *node)
@@ -88,8 +71,7 @@ static void raced_found(void *user, int err, const struct zc_node *node)
         raced_downloaded(&r->waiter, err);
 }
 
-bool vfs_raced_lookup(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_lookup_fn *fn,
-                      void *user)
+static bool raced_is_name(struct zc_vfs *v, uint64_t parent, const char *name)
 {
     struct vfs_dir *d = atomic_load(&v->has_close_to_open) ? vfs_dir_of_node(v, parent) : NULL;
     if (!d)
@@ -97,12 +79,19 @@ bool vfs_raced_lookup(struct zc_vfs *v, uint64_t parent, const char *name, zc_vf
     pthread_mutex_lock(&d->lock);
     bool raced = vfs_is_raced(d, name);
     vfs_dir_leave(v, d);
+    return raced;
+}
+
+void zc_vfs_lookup_current(struct zc_vfs *v, uint64_t parent, const char *name, pid_t thread,
+                           zc_vfs_lookup_fn *fn, void *user)
+{
     size_t size = strlen(name) + 1;
-    struct raced_lookup *r = raced ? malloc(sizeof(*r) + size) : NULL;
-    if (!r)
-        return false;
-    *r = (struct raced_lookup){.v = v, .parent = parent, .fn = fn, .user = user};
+    struct raced_lookup *r = raced_is_name(v, parent, name) ? malloc(sizeof(*r) + size) : NULL;
+    if (!r) {
+        vfs_lookup_current(v, parent, name, thread, fn, user);
+        return;
+    }
+    *r = (struct raced_lookup){.v = v, .parent = parent, .thread = thread, .fn = fn, .user = user};
     memcpy(r->name, name, size);
-    zc_vfs_revalidate(v, parent, name, raced_found, r);
-    return true;
+    vfs_lookup_current(v, parent, name, thread, raced_found, r);
 }

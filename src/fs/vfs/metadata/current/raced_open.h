@@ -9,16 +9,29 @@
 #ifndef ZC_VFS_RACED_OPEN_H
 #define ZC_VFS_RACED_OPEN_H
 
+#include "base/digest.h"
 #include "fs/vfs/internal.h"
 
-/* The following two functions require d->lock. */
-/* Notes that the store has replaced the file's version before it was downloaded. */
-void vfs_raced_note(struct vfs_dir *d, const char *name);
-/* Returns true if that has just happened to this name. */
-bool vfs_is_raced(const struct vfs_dir *d, const char *name);
+#include <string.h>
 
-/* If the name is raced, runs its zc_vfs_lookup_current and returns true. */
-bool vfs_raced_lookup(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_lookup_fn *fn,
-                      void *user);
+#define VFS_RACED_NS ZC_NS_PER_S
+
+/* Notes that the store has replaced the file's version before it was downloaded. */
+static inline void vfs_raced_note(struct vfs_dir *d, const char *name)
+{
+    zc_assert_locked(&d->lock);
+    if (!vfs_is_close_to_open(d))
+        return;
+    d->raced.name_hash = zc_hash64(0, name, strlen(name));
+    d->raced.until_ns = zc_now_ns() + VFS_RACED_NS;
+}
+
+/* Returns true if that has just happened to this name. */
+static inline bool vfs_is_raced(const struct vfs_dir *d, const char *name)
+{
+    zc_assert_locked(&d->lock);
+    return d->raced.until_ns && zc_now_ns() < d->raced.until_ns &&
+           d->raced.name_hash == zc_hash64(0, name, strlen(name));
+}
 
 #endif
