@@ -25,7 +25,7 @@
         __auto_type b_ = (b);                                                                      \
         a_ op b_ ? a_ : b_;                                                                        \
     })
-#define zc_container_of(ptr, type, member) ((type *)((char *)(ptr)-offsetof(type, member)))
+#define zc_container_of(ptr, type, member) ((type *)((char *)(ptr) - offsetof(type, member)))
 #define ZC_PRINTF(f, a) __attribute__((format(printf, f, a)))
 
 #define ZC_KIB ((uint64_t)1 << 10)

@@ -10,10 +10,7 @@ struct zc_list {
     struct zc_list *next, *prev;
 };
 
-#define ZC_LIST_INIT(name)                                                                         \
-    {                                                                                              \
-        &(name), &(name)                                                                           \
-    }
+#define ZC_LIST_INIT(name) {&(name), &(name)}
 
 static inline void zc_list_init(struct zc_list *l)
 {

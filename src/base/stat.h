@@ -43,10 +43,7 @@ struct zc_stat_table {
  * the table describes the struct's i-th 64-bit word. */
 #define ZC_STAT_MEMBERS(list) list(ZC_STAT_MEMBER_)
 #define ZC_STAT_MEMBER_(name, kind, unit, help) _Atomic uint64_t name;
-#define ZC_STAT_TABLE(list)                                                                        \
-    {                                                                                              \
-        (const struct zc_stat[]){list(ZC_STAT_ROW_)}, 0 list(ZC_STAT_ONE_)                         \
-    }
+#define ZC_STAT_TABLE(list) {(const struct zc_stat[]){list(ZC_STAT_ROW_)}, 0 list(ZC_STAT_ONE_)}
 #define ZC_STAT_ROW_(name, kind, unit, help) {#name, ZC_STAT_##kind, ZC_STAT_##unit, help},
 #define ZC_STAT_ONE_(name, kind, unit, help) +1
 

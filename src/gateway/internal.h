@@ -380,10 +380,7 @@ struct gateway_call {
     struct zc_node node;
     uint64_t handle;
 };
-#define GATEWAY_CALL                                                                               \
-    {                                                                                              \
-        .lock = PTHREAD_MUTEX_INITIALIZER, .cond = zc_cond_initializer()                           \
-    }
+#define GATEWAY_CALL {.lock = PTHREAD_MUTEX_INITIALIZER, .cond = zc_cond_initializer()}
 void gateway_call_end(struct gateway_call *c, int err);
 /* Callbacks for vfs and file operations. Each stores the result in the struct gateway_call `user`
  * and ends that call. */

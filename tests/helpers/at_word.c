@@ -15,7 +15,7 @@ ssize_t sendmsg(int fd, const struct msghdr *msg, int flags)
 {
     static _Atomic int calls;
     ssize_t (*next)(int, const struct msghdr *, int) =
-        (ssize_t(*)(int, const struct msghdr *, int))dlsym(RTLD_NEXT, "sendmsg");
+        (ssize_t (*)(int, const struct msghdr *, int))dlsym(RTLD_NEXT, "sendmsg");
     const char *word = getenv("AT_WORD"), *command = getenv("AT_WORD_RUN");
     char pid[12];
     if (word && command && msg->msg_iovlen && msg->msg_iov->iov_len >= strlen(word) &&

@@ -86,7 +86,7 @@ static void list_deliver(struct hdfs_list *l, struct hdfs_file *f, size_t n, uin
 {
     size_t most = l->op.req->max ? l->op.req->max : SIZE_MAX, used = 0, out = 0;
     zc_autofree struct zc_entry *e = calloc(n ? n : 1, sizeof(*e));
-    zc_autofree char(*versions)[HDFS_VERSION_BYTES] = calloc(n ? n : 1, sizeof(*versions));
+    zc_autofree char (*versions)[HDFS_VERSION_BYTES] = calloc(n ? n : 1, sizeof(*versions));
     zc_autofree char *token = NULL;
     unsigned skipped = 0;
     int r = e && versions ? 0 : -ENOMEM;

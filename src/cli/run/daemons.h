@@ -25,10 +25,7 @@ struct run_daemons {
     struct run_report report;
 };
 
-#define RUN_DAEMONS_INIT                                                                           \
-    {                                                                                              \
-        .listener = -1, .point.mount = -1, .bare.fd = -1                                           \
-    }
+#define RUN_DAEMONS_INIT {.listener = -1, .point.mount = -1, .bare.fd = -1}
 
 /* Returns 0, or a negative errno with a message. Call run_daemons_free in either case. */
 int run_daemons_listen(struct run_daemons *all, struct zc_error *err);

@@ -35,7 +35,7 @@ struct cluster_indices {
     struct cluster_index {
         uint8_t id[ZC_NODE_ID];
         uint32_t index;
-    } * all;      /* n entries sorted by ID, followed by entries with free indices */
+    } *all;       /* n entries sorted by ID, followed by entries with free indices */
     unsigned n;   /* number of IDs that have an index */
     unsigned end; /* one past the largest index assigned */
 };

@@ -83,7 +83,7 @@ struct zc_opt_args {
     struct zc_scoped_flag {
         const struct zc_opt *option;
         const char *path;
-    } * scoped;
+    } *scoped;
     size_t n_scoped;
     char **own; /* allocated strings that option values point to */
     size_t n_own;

@@ -197,8 +197,8 @@ int csi_state_remove_credentials(struct csi_state *s, const char *key, struct zc
 
 /* ------------------------------------------------------------------ records */
 
-static const char *const state_record_dirs[] = {
-    [CSI_RECORD_VOLUME] = "targets", [CSI_RECORD_CONTROL] = "controls"};
+static const char *const state_record_dirs[] = {[CSI_RECORD_VOLUME] = "targets",
+                                                [CSI_RECORD_CONTROL] = "controls"};
 
 static void state_record_name(enum csi_record kind, const char *target, char name[STATE_NAME_SIZE])
 {

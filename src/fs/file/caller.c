@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/syscall.h>
 
-#define SIGNAL_BIT(signal) ((uint64_t)1 << ((signal)-1))
+#define SIGNAL_BIT(signal) ((uint64_t)1 << ((signal) - 1))
 /* The signals whose default action does not end the process. */
 #define CALLER_HARMLESS                                                                            \
     (SIGNAL_BIT(SIGCHLD) | SIGNAL_BIT(SIGCONT) | SIGNAL_BIT(SIGURG) | SIGNAL_BIT(SIGWINCH) |       \

@@ -496,7 +496,7 @@ struct vfs_aliases {
     struct vfs_alias {
         struct zc_vfs_source *src;
         char *path; /* in src; "" if all of src lies at or below the original path */
-    } * at;
+    } *at;
     size_t n, cap;
 };
 /* Appends the paths under which other sources show `path` of s. 0 or -ENOMEM. */

@@ -266,7 +266,7 @@ struct deletes {
         char *key;
         enum gateway_error error;
         bool check_parents; /* The key's parent directories may be empty and need removal. */
-    } * all;
+    } *all;
     unsigned n;
     /* `refused`: the current <Object> names a version or a condition, which are not supported. */
     bool quiet, refused;

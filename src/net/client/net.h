@@ -154,10 +154,7 @@ struct zc_caller {
     struct zc_buf *body;
     int err;
 };
-#define ZC_CALLER(n)                                                                               \
-    {                                                                                              \
-        .net = (n), .lock = PTHREAD_MUTEX_INITIALIZER, .cond = zc_cond_initializer()               \
-    }
+#define ZC_CALLER(n) {.net = (n), .lock = PTHREAD_MUTEX_INITIALIZER, .cond = zc_cond_initializer()}
 
 /* Runs a request to completion and appends the response body to `body`. It overwrites the request's
  * data() and done() callbacks. Returns the error code that done() would get, or -EMSGSIZE if the

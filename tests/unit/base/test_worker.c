@@ -28,10 +28,7 @@ static void note(struct zc_job *job, bool ending)
     n->refused = again && !zc_worker_post(n->w, job, n->ran_ns + again);
 }
 
-#define NOTED(w, name, log)                                                                        \
-    {                                                                                              \
-        {.run = note}, w, name, log, 0, 0, false, false                                            \
-    }
+#define NOTED(w, name, log) {{.run = note}, w, name, log, 0, 0, false, false}
 
 static void test_order_and_times(void **state)
 {

@@ -163,7 +163,7 @@ static void store_list(const struct sim_node *n, struct zc_req *req)
     unsigned count = depth ? n->layout->fanout[depth - 1] : 3;
     if (neighbor)
         count = NEIGHBOR_FILES;
-    char(*names)[16] = calloc(count, sizeof(*names));
+    char (*names)[16] = calloc(count, sizeof(*names));
     struct zc_entry *entries = calloc(count, sizeof(*entries));
     for (unsigned i = 0; i < count; i++) {
         struct zc_attr attr = {.kind = ZC_KIND_FILE, .size = CHUNK, .version = "v"};
@@ -189,7 +189,7 @@ static void store_list_dirs(const struct sim_dir *dirs, struct zc_req *req)
     size_t len = strlen(req->path), count = 0, most = 1;
     for (const struct sim_dir *d = dirs; d->path; d++)
         most += d->files;
-    char(*names)[16] = calloc(most, sizeof(*names));
+    char (*names)[16] = calloc(most, sizeof(*names));
     struct zc_entry *entries = calloc(most, sizeof(*entries));
     for (const struct sim_dir *d = dirs; d->path; d++) {
         if (strcmp(d->path, req->path) == 0) {

@@ -102,10 +102,7 @@ struct st_answer {
     bool done;
     int err;
 };
-#define ST_ANSWER                                                                                  \
-    {                                                                                              \
-        .lock = PTHREAD_MUTEX_INITIALIZER, .came = PTHREAD_COND_INITIALIZER                        \
-    }
+#define ST_ANSWER {.lock = PTHREAD_MUTEX_INITIALIZER, .came = PTHREAD_COND_INITIALIZER}
 void st_answered(void *answer, int err);
 int st_wait(struct st_answer *a);
 bool st_is_answered(struct st_answer *a);

@@ -31,10 +31,7 @@ struct vt_answer {
     struct zc_node node;
     struct zc_dirh *dh;
 };
-#define VT_ANSWER                                                                                  \
-    {                                                                                              \
-        .lock = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER                        \
-    }
+#define VT_ANSWER {.lock = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER}
 
 void vt_answer_set(struct vt_answer *a, int err, const struct zc_node *node, struct zc_dirh *dh);
 /* Waits for the callback and returns its error code. */

@@ -13,7 +13,7 @@ struct peer_batch { /* a zeroed struct is an empty batch */
     struct peer_batch_part {
         uint8_t writer[ZC_NODE_ID];
         struct peer_notice notice;
-    } * of;
+    } *of;
     unsigned n, cap;
 };
 

@@ -21,8 +21,8 @@
 
 #define TREE_NEW ZC_VIEW_DIR ".new" /* an entry that is being prepared */
 
-static const char *const tree_layers[ZC_VIEW_LAYERS] = {
-    [ZC_VIEW_DIRECTORIES] = ZC_VIEW_DIR ".dirs", [ZC_VIEW_LINKS] = ZC_VIEW_DIR};
+static const char *const tree_layers[ZC_VIEW_LAYERS] = {[ZC_VIEW_DIRECTORIES] = ZC_VIEW_DIR ".dirs",
+                                                        [ZC_VIEW_LINKS] = ZC_VIEW_DIR};
 
 static int tree_result(long r)
 {

@@ -44,7 +44,7 @@ struct view_notes {
     struct view_note {
         uint32_t dir, index;
         unsigned causes;
-    } * at;
+    } *at;
     size_t n, cap;
 };
 

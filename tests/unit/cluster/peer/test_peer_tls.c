@@ -477,7 +477,7 @@ static enum MHD_Result server_answer(void *cls, struct MHD_Connection *c, const 
     }
     pthread_mutex_unlock(&s->lock);
     struct MHD_Response *r =
-        MHD_create_response_from_buffer(2, (void *)(uintptr_t) "hi", MHD_RESPMEM_PERSISTENT);
+        MHD_create_response_from_buffer(2, (void *)(uintptr_t)"hi", MHD_RESPMEM_PERSISTENT);
     enum MHD_Result ok = MHD_queue_response(c, good ? 200 : 403, r);
     MHD_destroy_response(r);
     return ok;

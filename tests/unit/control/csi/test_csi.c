@@ -84,10 +84,7 @@ static void expect(enum kind kind, const char *attributes, const char *secrets, 
 
 static void the_reader_rejects_malformed_messages(void **state)
 {
-#define BYTES(s)                                                                                   \
-    {                                                                                              \
-        (const uint8_t *)(s), sizeof(s) - 1                                                        \
-    }
+#define BYTES(s) {(const uint8_t *)(s), sizeof(s) - 1}
     static const struct zc_pb_bytes malformed[] = {
         BYTES("\x08"),                                         /* no value */
         BYTES("\x08\x80"),                                     /* an unfinished varint */

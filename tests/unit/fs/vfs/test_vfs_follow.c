@@ -32,7 +32,7 @@ static void folder_submit(struct zc_backend *be, struct zc_req *req)
     if (req->op == ZC_OP_LIST && atomic_exchange(&holds_listing, false)) {
         atomic_store(&slow_listing, req);
     } else if (req->op == ZC_OP_LIST) {
-        char(*names)[12] = calloc(FILES + 1, sizeof(*names));
+        char (*names)[12] = calloc(FILES + 1, sizeof(*names));
         struct zc_entry *e = calloc(FILES + 1, sizeof(*e));
         e[FILES] = (struct zc_entry){.name = "slow", .attr = {.kind = ZC_KIND_DIR, .version = ""}};
         for (unsigned i = 0; i < FILES; i++) {
@@ -102,7 +102,7 @@ static int reading_free(void **state)
 /* Passes the list of files to the job. */
 static struct zc_follow_stats follow(struct reading *t, const unsigned *files, size_t n, bool last)
 {
-    char(*names)[12] = calloc(n + 1, sizeof(*names));
+    char (*names)[12] = calloc(n + 1, sizeof(*names));
     const char **paths = calloc(n + 1, sizeof(*paths));
     struct zc_follow_stats s;
     for (size_t i = 0; i < n; i++) {

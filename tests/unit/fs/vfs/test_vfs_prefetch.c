@@ -37,7 +37,7 @@ static int folder_probe(struct zc_backend *be, struct zc_error *err)
 static void folder_list(struct zc_backend *be, struct zc_req *req)
 {
     struct folder *f = folder_of(be);
-    char(*names)[12] = calloc(f->n, sizeof(*names));
+    char (*names)[12] = calloc(f->n, sizeof(*names));
     struct zc_entry *e = calloc(f->n, sizeof(*e));
     for (unsigned i = 0; i < f->n; i++) {
         snprintf(names[i], sizeof(names[i]), "%05u", i);

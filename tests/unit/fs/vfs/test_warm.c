@@ -43,7 +43,7 @@ static int many_probe(struct zc_backend *be, struct zc_error *err)
 
 static void many_list(struct zc_backend *be, struct zc_req *req)
 {
-    char(*names)[24] = calloc(FILES, sizeof(*names));
+    char (*names)[24] = calloc(FILES, sizeof(*names));
     struct zc_entry *e = calloc(FILES, sizeof(*e));
     bool top = req->path[0] == 0;
     size_t n = top ? DIRS : FILES;

@@ -69,7 +69,7 @@ bool vfs_scan_is_marked(const struct vfs_dir *d, uint32_t index)
 void vfs_scan_unmark(struct vfs_dir *d, uint32_t index, int64_t began_ns)
 {
     if (vfs_scan_is_marked(d, index) && began_ns > d->scan.answered_ns)
-        d->scan.marks[index / 8] &= (uint8_t) ~(1U << index % 8);
+        d->scan.marks[index / 8] &= (uint8_t)~(1U << index % 8);
 }
 
 int vfs_scan_mark_all(struct vfs_dir *d)

@@ -146,7 +146,7 @@ void vfs_dir_clear_seen(struct vfs_dir *d)
 {
     zc_assert_locked(&d->lock);
     for (uint32_t i = 0; i < d->n; i++)
-        d->entries[i].flags &= (uint8_t) ~(VFS_SEEN | VFS_ORDERED);
+        d->entries[i].flags &= (uint8_t)~(VFS_SEEN | VFS_ORDERED);
 }
 
 bool vfs_dir_sweep(struct zc_vfs *v, struct vfs_dir *d)
@@ -170,7 +170,7 @@ bool vfs_dir_sweep(struct zc_vfs *v, struct vfs_dir *d)
         }
         if (!d->torn)
             e->flags &= (uint8_t)~VFS_STALE;
-        e->flags &= (uint8_t) ~(VFS_SEEN | VFS_ORDERED);
+        e->flags &= (uint8_t)~(VFS_SEEN | VFS_ORDERED);
     }
     return ordered;
 }

@@ -118,7 +118,7 @@ static int text_add(struct vfs_dir *d, struct vfs_entry *e, const char *name, co
         return r;
     e->text = d->text_len;
     e->name_len = (uint8_t)len;
-    e->flags &= (uint8_t) ~(VFS_MTIME_NS | VFS_DIGEST);
+    e->flags &= (uint8_t)~(VFS_MTIME_NS | VFS_DIGEST);
     e->flags |= (uint8_t)((fine ? VFS_MTIME_NS : 0) | (digest ? VFS_DIGEST : 0));
     e->owner = (uint16_t)((e->owner & ~VFS_EXPLICIT_INO) | (ino ? VFS_EXPLICIT_INO : 0));
     char *p = d->text + d->text_len;
@@ -385,7 +385,7 @@ void vfs_dir_compact(struct vfs_dir *d)
             len += n;
         } else {
             e->text = e->name_len = 0;
-            e->flags &= (uint8_t) ~(VFS_MTIME_NS | VFS_DIGEST);
+            e->flags &= (uint8_t)~(VFS_MTIME_NS | VFS_DIGEST);
             e->owner &= (uint16_t)~VFS_EXPLICIT_INO;
         }
     }
