@@ -6,6 +6,9 @@ set -euo pipefail
 
 root=$(CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/zcache
+# The compiler and meson that scripts/setup has installed, if the system's are too old.
+toolchain_bin=$cache/toolchain/bin
+[[ $PATH == "$toolchain_bin":* ]] || PATH=$toolchain_bin:$PATH
 
 # Without the preprocessor's output ccache has less to do for files that it does not have yet.
 export CCACHE_DEPEND=1
@@ -39,69 +42,41 @@ accept_arguments() {
     die "missing or unknown argument: $*; see $0 --help"
 }
 
-# libfuse releases that we take, newest first: version and SHA-256 of the release file.  The wrap
-# files in subprojects/ name the same.
-fuse_releases='3.18.3 bcd19582c5e30f7fe45dd86a5540e998590aa01903afc7ebcbeea6c8ac5421ee
-3.17.2 3d932431ad94e86179e5265cddde1d67aa3bb2fb09a5bd35c641f86f2b5ed06f'
-
-fuse_has() { # VERSION HASH: is its release file in place, with the right bytes?
-    echo "$2  $root/subprojects/packagecache/fuse3_$1.orig.tar.gz" |
-        sha256sum --check --status 2>/dev/null
-}
-
 system_fuse_is_new() {
     pkg-config --atleast-version=3.17 fuse3 2>/dev/null
 }
 
-# Puts a libfuse release file into subprojects/packagecache, where meson looks before it downloads.
+# Puts the libfuse release file into subprojects/packagecache, where meson looks before it downloads.
 # Debian carries upstream's own release file in its pool, so any Debian mirror has it; its address
 # comes from the machine's own apt sources.  Elsewhere meson takes it from upstream's release page.
 # `fuse_fetch source`: also where the build takes the system's libfuse.
 fuse_fetch() {
-    local version hash file uri tmp
+    local wrap=$root/subprojects/fuse3.wrap packages=$root/subprojects/packagecache hash file uri
     [ "${1:-}" != source ] && system_fuse_is_new && return 0
-    while read -r version hash; do
-        fuse_has "$version" "$hash" && return 0
-    done <<<"$fuse_releases"
-    mkdir -p "$root/subprojects/packagecache" "$cache"
-    while read -r version hash; do
-        file=fuse3_$version.orig.tar.gz
-        if ! echo "$hash  $cache/$file" | sha256sum --check --status 2>/dev/null; then
-            tmp=$cache/.$file.$$
-            for uri in $(apt_pools); do
-                if /usr/lib/apt/apt-helper download-file "${uri%/}/pool/main/f/fuse3/$file" "$tmp" \
-                    "SHA256:$hash" >/dev/null 2>&1; then
-                    mv "$tmp" "$cache/$file"
-                    break
-                fi
-                rm -f "$tmp"
-            done
+    file=$(sed -n 's/^source_filename = //p' "$wrap")
+    hash=$(sed -n 's/^source_hash = //p' "$wrap")
+    has_file() { echo "$hash  $1/$file" | sha256sum --check --status 2>/dev/null; }
+    ! has_file "$packages" || return 0
+    mkdir -p "$packages" "$cache"
+    for uri in $(has_file "$cache" || apt_pools); do
+        if /usr/lib/apt/apt-helper download-file "${uri%/}/pool/main/f/fuse3/$file" "$cache/.$file.$$" \
+            "SHA256:$hash" >/dev/null 2>&1; then
+            mv "$cache/.$file.$$" "$cache/$file"
+            break
         fi
-        if [ -e "$cache/$file" ]; then
-            cp "$cache/$file" "$root/subprojects/packagecache/$file"
-            return 0
-        fi
-    done <<<"$fuse_releases"
-    say "no Debian mirror has a libfuse release; meson will try upstream's own address"
+        rm -f "$cache/.$file.$$"
+    done
+    if has_file "$cache"; then
+        cp "$cache/$file" "$packages"
+    else
+        say "no Debian mirror has $file; meson will try upstream's own address"
+    fi
 }
 
 apt_pools() { # the base addresses of this machine's Debian archives
     command -v apt-get >/dev/null || return 0
     apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 2>/dev/null |
         sort -u
-}
-
-# The meson option for what is there.
-fuse_option() {
-    local newest oldest
-    newest=$(head -n 1 <<<"$fuse_releases")
-    oldest=$(tail -n 1 <<<"$fuse_releases")
-    # shellcheck disable=SC2086
-    if ! system_fuse_is_new && ! fuse_has $newest && fuse_has $oldest; then
-        echo "-Dfuse=${oldest%% *}"
-    else
-        echo "-Dfuse=auto"
-    fi
 }
 
 # meson unpacks and patches a subproject once; when its wrap file changed since, it is unpacked anew.
@@ -115,14 +90,18 @@ fuse_refresh() {
     done
 }
 
-# configure DIR MESON-OPTION...: makes or updates a build directory; CC counts only when it is made.
+# configure DIR MESON-OPTION...: makes or updates a build directory.
 configure() {
-    local dir=$1 mode=()
+    local dir=$1 mode=() toolchain
     shift
+    toolchain=$(meson --version && ${CC:-cc} --version | sed -n 1p) || die "a build tool is missing: run scripts/setup"
     fuse_refresh
-    [ ! -e "$dir/build.ninja" ] || mode=(--reconfigure)
-    # A directory that exists would keep the C standard with which it was made.
-    meson setup "${mode[@]}" "$dir" "$root" "$(fuse_option)" -Dc_std=gnu2x "$@"
+    if [ -e "$dir/build.ninja" ]; then
+        # A directory would keep the compiler and the C standard with which it was made.
+        mode=(--wipe)
+        [ "$(cat "$dir/toolchain" 2>/dev/null)" != "$toolchain" ] || mode=(--reconfigure)
+    fi
+    meson setup "${mode[@]}" "$dir" "$root" -Dc_std=gnu23 "$@" && echo "$toolchain" >"$dir/toolchain"
 }
 
 # find_python VERSION: prints the path of that Python. If it is not in PATH, it is installed from conda-forge.

@@ -37,7 +37,7 @@ class Tools:
 
     def __init__(self, folder):
         cc = os.environ.get("CC") or "cc"
-        flags = ["-std=gnu2x", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra", "-Wno-unused-parameter",
+        flags = ["-std=gnu23", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra", "-Wno-unused-parameter",
                  "-pthread"]
         self.rawget_exe = os.path.join(folder, "rawget")
         self.readers_exe = os.path.join(folder, "readers")

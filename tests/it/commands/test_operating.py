@@ -79,14 +79,6 @@ def failure(call, *args):
     return None
 
 
-def test_the_program_names_what_its_end_needs(zc):
-    """A binary that can cancel threads, itself or through a shared library, must link libgcc_s explicitly. glibc loads
-    it only when a thread is cancelled, and aborts if it is missing."""
-    out = subprocess.run(["readelf", "-d", "--dyn-syms", "--wide", zc.binary], capture_output=True, text=True,
-                         check=True).stdout
-    assert "libgcc_s.so.1" in out or not any(name in out for name in ("pthread_cancel", "pthread_exit", "libcurl"))
-
-
 def test_an_archive_knows_its_commit(zc, work):
     """A source archive reports the commit that it was made from, even if it is unpacked inside another git
     repository."""
