@@ -69,8 +69,9 @@ void client_drop_unsent(struct client *c)
     zc_autobuf struct zc_buf ids = {0};
     if (c->daemon.stage)
         zc_stage_each(c->daemon.stage, client_collect_id, &ids);
+    /* These are test files, and their staging directory is temporary. */
     for (size_t at = 0; at < ids.len; at += strlen(ids.p + at) + 1)
-        zc_stage_drop(c->daemon.stage, ids.p + at);
+        (void)zc_stage_drop(c->daemon.stage, ids.p + at);
 }
 
 void client_stop(struct client *c)

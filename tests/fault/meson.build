@@ -12,6 +12,8 @@ fault_tests = [
     ['openat64', 'unlinkat', 'renameat', 'rename', 'write', 'pwrite64', 'ftruncate64', 'fsync']],
   ['stage_races', ['../unit/support/cachetest.c', '../unit/support/stagetest.c'],
     [stage_dep, fetch_dep, cache_dep, backend_dep], ['commit_step', 'zc_staged_open_data']],
+  ['stage_records', ['../unit/support/cachetest.c', '../unit/support/stagetest.c'],
+    [stage_dep, fetch_dep, cache_dep, backend_dep], ['stagedir_write_record']],
   ['written', ['../unit/support/cachetest.c', '../unit/support/vfstest.c'], [vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep],
     ['vfs_name_lock_acquire', 'zc_staged_discard', 'zc_staged_fd', 'zc_staged_fill']],
 ]

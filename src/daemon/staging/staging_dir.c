@@ -257,8 +257,9 @@ static bool staging_has_files(const char *dir)
 static bool staging_has_losses(const char *dir)
 {
     json_auto_t *losses = json_object();
-    zc_stage_inspect_losses(dir, zc_staged_add_loss, losses);
-    return json_object_size(losses) > 0;
+    /* An unreadable journal stays in its directory, where `zcache staged list` reports it. */
+    return zc_stage_inspect_losses(dir, zc_staged_add_loss, losses) == 0 &&
+           json_object_size(losses) > 0;
 }
 
 typedef bool staging_test(const char *dir);

@@ -94,7 +94,7 @@ struct files files_get(struct zc_stage *s);
 void files_free(struct files *all);
 #define autofiles __attribute__((cleanup(files_free))) struct files
 /* Returns the staging directory's descriptor or negative errno. Creates the directory if needed. */
-int stage_directory(struct zc_stage *s);
+[[nodiscard]] int stage_directory(struct zc_stage *s);
 /* Allocates a staged file with one reference, which file_enlist passes to zc_stage.files. Takes
  * ownership of fd on success. Returns NULL without memory. */
 struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char *path, int fd);

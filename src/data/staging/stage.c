@@ -92,7 +92,7 @@ static void stage_scan(struct zc_stage *s)
         bool timer = log_timer_expires(f);
         bool waits = f->upload || f->overwrite.turn || f->commit.unname ||
                      !zc_list_empty(&f->commit.pausers);
-        bool record = !f->record.exists && file_is_unsent(f) && file_needs_record(f);
+        bool record = record_is_due(f);
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
         ordered = ordered || order_waits(f->order.state) || order_holds_retry(f);
         bool fragment = fragment_is_current(f);
@@ -100,7 +100,7 @@ static void stage_scan(struct zc_stage *s)
         if (fragment)
             fragments_watch(f);
         if (record)
-            file_record(f, false);
+            record_update(f);
         if (timer)
             stage_decide(f, EVENT_TIMER);
         if (due)
@@ -249,7 +249,7 @@ static void drain_missing_records(struct zc_stage *s)
         bool missing = !stagedir_has(s->dirfd, f->id, "rec");
         pthread_mutex_unlock(&f->record.lock);
         if (missing)
-            file_record(f, false);
+            record_update(f);
     }
 }
 
@@ -461,7 +461,7 @@ unsigned zc_stage_stop(struct zc_stage *s)
     zc_worker_end(&s->fragments.worker);
     unsigned left = 0;
     for (size_t i = 0; i < all.n; i++) {
-        file_record(all.at[i], false);
+        record_update(all.at[i]);
         pthread_mutex_lock(&all.at[i]->lock);
         left += all.at[i]->record.exists && !file_is_superseded_fragment(all.at[i]);
         pthread_mutex_unlock(&all.at[i]->lock);
@@ -477,11 +477,12 @@ void zc_stage_free(struct zc_stage *s)
     zc_worker_end(&s->fragments.worker);
     zc_list_drain (struct zc_staged, f, &s->files, link) {
         if (!file_is_unsent(f) || (f->content.size == 0 && !f->record.exists))
-            stagedir_remove(s->dirfd, f->id, "data");
+            stagedir_discard(s->dirfd, f->id, "data");
         else if ((file_is_confirmed(f) || f->record.finished) && f->content.fd >= 0 &&
                  !f->record.synced && fsync(f->content.fd) == 0)
-            /* The system may shut down before the next mount, which distrusts unsynced files. */
-            file_record(f, true);
+            /* The system may shut down before the next mount, which distrusts unsynced files.
+               After a failure, that mount quarantines the file at worst. */
+            (void)file_record(f, true);
         zc_staged_unref(f);
     }
     recover_free(s);

@@ -107,7 +107,7 @@ int64_t zc_stage_progress_ns(struct zc_stage_source *src);
  * timeout, less the time that the call has waited in vain for commits that timed out. */
 int64_t zc_stage_timeout_ns(const struct zc_stage_source *src, int64_t call_ns);
 
-int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out);
+[[nodiscard]] int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out);
 /* Drains the stage for an unmount: uploads all unsent files, including those with temporary names
  * and write-back. A file that is still being written may be incomplete, so it is quarantined
  * instead, unless it is a log. Blocks until each upload has succeeded or failed, and logs its
@@ -115,7 +115,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out);
 void zc_stage_drain(struct zc_stage *s);
 /* First step of removing a source from a running mount: drains that source's files like
  * zc_stage_drain. Returns -EBUSY if an application has one of them open for writing. */
-int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src);
+[[nodiscard]] int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src);
 /* Second step, once no file of the source can be opened, and before its path can be reused. From
  * here on, zc_stage_await_removals waits for the source's unsent files. Does not block. */
 void zc_stage_hide_source(struct zc_stage_source *src);
@@ -134,7 +134,7 @@ bool zc_stage_hold_parts(struct zc_stage *s);
 /* Quiesces the stage for a handover: starts no more requests, and waits for those in flight.
  * Callers that wait for a commit keep waiting. Returns -ETIMEDOUT, and resumes work, if until_ns
  * passes first. */
-int zc_stage_quiesce(struct zc_stage *s, int64_t until_ns);
+[[nodiscard]] int zc_stage_quiesce(struct zc_stage *s, int64_t until_ns);
 void zc_stage_unquiesce(struct zc_stage *s);
 bool zc_stage_is_quiesced(const struct zc_stage *s);
 /* Saves or loads all files of a quiesced stage (base/state.h). Both daemons must pass the sources
@@ -169,7 +169,8 @@ struct zc_staged_config {
 /* Creates an empty staged file, which a commit uploads even if it stays empty. The caller gets a
  * reference and is the first writer. Returns -ENOSPC, -EIO or the like if the disk refuses the
  * file. */
-int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct zc_staged **out);
+[[nodiscard]] int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg,
+                                struct zc_staged **out);
 void zc_staged_ref(struct zc_staged *f);
 void zc_staged_unref(struct zc_staged *f);
 
@@ -225,7 +226,8 @@ void zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struct zc_at
 /* Like zc_staged_fill, but takes the version's backing file out of the cache instead of copying it,
  * so that its current readers see later writes. Does not wait for the store. After an error, use
  * zc_staged_fill. */
-int zc_staged_adopt(struct zc_staged *f, struct zc_object *o, const struct zc_attr *attr);
+[[nodiscard]] int zc_staged_adopt(struct zc_staged *f, struct zc_object *o,
+                                  const struct zc_attr *attr);
 
 /* Makes all bytes resident that only the store's version has, so that this version may be deleted.
    fn gets 0 (during the call if all are resident), -ENOSPC if they do not fit, or a read error. */
@@ -233,19 +235,19 @@ void zc_staged_fault_in(struct zc_staged *f, zc_staged_fn *fn, void *user);
 
 /* Opens the staging file if an earlier mount left it and it is not open yet. Call it before
  * zc_staged_fd. */
-int zc_staged_open_data(struct zc_staged *f);
+[[nodiscard]] int zc_staged_open_data(struct zc_staged *f);
 /* Returns the staging file's descriptor. A modification may replace it, so it is valid only during
  * a read or a write, while the file is paused, or if the file was adopted. */
-int zc_staged_fd(const struct zc_staged *f);
+[[nodiscard]] int zc_staged_fd(const struct zc_staged *f);
 void zc_staged_attr(struct zc_staged *f, uint64_t *size, int64_t *mtime_ns);
 uint64_t zc_staged_size(struct zc_staged *f);
 /* Reserves cache space for a file of `end` bytes, evicting cached objects if necessary. May wait
  * until uploads have freed space. Returns 0, -ENOSPC, -EFBIG, or the error of its upload. */
-int zc_staged_reserve(struct zc_staged *f, uint64_t end);
+[[nodiscard]] int zc_staged_reserve(struct zc_staged *f, uint64_t end);
 /* Prepares a write of [off, off + len) to the staging file: reserves space, and faults in the
  * non-resident spans that the range touches, which may wait for the store. So may a write over
  * sealed bytes. After a success the same thread must call zc_staged_write_end. */
-int zc_staged_write_begin(struct zc_staged *f, uint64_t off, uint64_t len);
+[[nodiscard]] int zc_staged_write_begin(struct zc_staged *f, uint64_t off, uint64_t len);
 /* Adds the written bytes to the file's checksums, which saves reading them again later. Optional;
  * call it between zc_staged_write_begin and zc_staged_write_end. */
 void zc_staged_checksum(struct zc_staged *f, uint64_t off, const void *p, size_t len);
@@ -275,16 +277,16 @@ struct zc_staged_gap {
 /* Prepares a read of [off, off + len), at most 1 MiB, from the staging file. Returns 0 if all bytes
  * are resident, or 1 if the caller must read the gap from gap->o; after either, call
  * zc_staged_read_end. Returns -EIO if some bytes exist only in an unfinished upload. */
-int zc_staged_read_begin(struct zc_staged *f, uint64_t off, uint64_t len,
-                         struct zc_staged_gap *gap);
+[[nodiscard]] int zc_staged_read_begin(struct zc_staged *f, uint64_t off, uint64_t len,
+                                       struct zc_staged_gap *gap);
 void zc_staged_read_end(struct zc_staged *f, struct zc_staged_gap *gap);
 /* Sets the file's size. The range that this adds takes no cache space until it is written. */
-int zc_staged_resize(struct zc_staged *f, uint64_t size);
+[[nodiscard]] int zc_staged_resize(struct zc_staged *f, uint64_t size);
 /* Non-blocking variants of the only three functions that can wait for free space or for the store.
    Instead of waiting they return -EAGAIN, and the file's content is unchanged. */
-int zc_staged_try_reserve(struct zc_staged *f, uint64_t end);
-int zc_staged_try_write_begin(struct zc_staged *f, uint64_t off, uint64_t len);
-int zc_staged_try_resize(struct zc_staged *f, uint64_t size);
+[[nodiscard]] int zc_staged_try_reserve(struct zc_staged *f, uint64_t end);
+[[nodiscard]] int zc_staged_try_write_begin(struct zc_staged *f, uint64_t off, uint64_t len);
+[[nodiscard]] int zc_staged_try_resize(struct zc_staged *f, uint64_t size);
 /* Makes the blocking variants on the calling thread fail with -ECANCELED, without a change, once
  * is_cancelled returns true. It is polled under locks, except during a download. NULL ends that. */
 struct zc_stage_cancel {
@@ -294,7 +296,7 @@ void zc_stage_set_cancel(struct zc_stage_cancel *cancel);
 /* Adds attributes from chmod, chown or utimens to those that the next commit sets. A modification
  * time lasts until the next write. Does not schedule a commit. Returns false if the file has lost
  * its name or has been promoted. */
-bool zc_staged_set(struct zc_staged *f, const struct zc_set *set);
+[[nodiscard]] bool zc_staged_set(struct zc_staged *f, const struct zc_set *set);
 /* Makes sure that a commit follows zc_staged_set, in a store that sets attributes only with an
  * upload. The caller is one of the file's writers. Returns true if it should commit the file, and
  * false if a commit is coming anyway. If an upload that changes only attributes fails or
@@ -370,12 +372,13 @@ void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to,
  * path after an error. Returns 0, ZC_TARGET_KEPT if the target must be resumed instead of
  * discarded, -EAGAIN if only the store can replace the target, or another negative errno. */
 #define ZC_TARGET_KEPT 1
-int zc_staged_rename(struct zc_staged *f, const char *path, const char *replaces,
-                     struct zc_staged *target);
+[[nodiscard]] int zc_staged_rename(struct zc_staged *f, const char *path, const char *replaces,
+                                   struct zc_staged *target);
 /* Ends a pause. path: the file's new path, or NULL if unchanged. attr: the store's file after a
  * RENAME or SET. If attr is NULL, the store has nothing at a new path, or the same version at an
  * unchanged path. */
-int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr *attr);
+[[nodiscard]] int zc_staged_resume(struct zc_staged *f, const char *path,
+                                   const struct zc_attr *attr);
 /* Discards a file that was unlinked or replaced: it is never uploaded, and its record is removed.
  * Open handles keep working. Has no effect on a file that was promoted to the cache. */
 void zc_staged_discard(struct zc_staged *f);
@@ -428,13 +431,14 @@ int zc_stage_each(struct zc_stage *s, int (*fn)(void *user, const struct zc_stag
 int zc_stage_inspect(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
                      void *user);
 /* Like zc_stage_inspect, for unfinished directory renames. They have no file, size or time. */
-int zc_stage_inspect_moves(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
-                           void *user);
+[[nodiscard]] int zc_stage_inspect_moves(const char *dir,
+                                         int (*fn)(void *user, const struct zc_staged_info *i),
+                                         void *user);
 /* Counts the records that these two functions skip. Returns 0 or negative errno. */
-int zc_stage_count_unreadable(const char *dir, size_t *out);
+[[nodiscard]] int zc_stage_count_unreadable(const char *dir, size_t *out);
 /* Confirms a `finished` file in a staging directory that no stage uses, so that recovery uploads it
  * unless the store has another version. Returns 0, -ESTALE for any other file, or negative errno. */
-int zc_stage_confirm(const char *dir, const char *id);
+[[nodiscard]] int zc_stage_confirm(const char *dir, const char *id);
 /* Returns true if a staged file at this path is fully uploaded and about to be promoted to the
  * cache, because its last writer has closed it or is closing it. */
 bool zc_stage_is_promoting(struct zc_stage *s, const char *identity, const char *path);
@@ -480,18 +484,18 @@ void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src,
 void zc_stage_note_rename(struct zc_stage *s, const struct zc_stage_source *src, const char *dir);
 /* Finds the store's file that zc_stage_retry would replace with the quarantined file of this id.
  * Waits a few seconds for the store. Returns 0, or a negative errno if it finds none. */
-int zc_stage_find_target(struct zc_stage *s, const char *id, struct zc_attr *stored);
+[[nodiscard]] int zc_stage_find_target(struct zc_stage *s, const char *id, struct zc_attr *stored);
 /* Uploads the file with this id at once, replacing any version. Also succeeds if the file was
  * uploaded recently. Returns -ENOENT for an unknown id. */
-int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *user);
+[[nodiscard]] int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *user);
 /* Uploads the last seal of a `confirmed` or `finished` file as recovery would, so that a newer version
  * in the store stays. Waits for the store. Returns 0 if the upload has succeeded or was refused, which
  * zc_stage_each shows, -ENXIO if its source is not mounted, -EIO after an outage, or -ESHUTDOWN.
  * Like any retry, it follows earlier failed saves (order.c). Ignores any other id. */
-int zc_stage_upload_complete(struct zc_stage *s, const char *id);
+[[nodiscard]] int zc_stage_upload_complete(struct zc_stage *s, const char *id);
 /* Deletes the unsent file with this id, or gives up the lost change with it. Sends no request that
  * changes an object. Returns -ENOENT, or -EBUSY while the file is being written. */
-int zc_stage_drop(struct zc_stage *s, const char *id);
+[[nodiscard]] int zc_stage_drop(struct zc_stage *s, const char *id);
 
 /* ------------------------------------------------------------------ lost changes */
 
@@ -542,17 +546,18 @@ typedef void zc_stage_loss_fn(void *user, const char *id, const char *identity, 
 void zc_stage_each_loss(struct zc_stage *s, zc_stage_loss_fn *fn, void *user);
 /* Like zc_stage_each_loss, for the lost changes that the next mount finds in a staging directory. It
  * works without a mount. Returns 0 or negative errno. */
-int zc_stage_inspect_losses(const char *dir, zc_stage_loss_fn *fn, void *user);
+[[nodiscard]] int zc_stage_inspect_losses(const char *dir, zc_stage_loss_fn *fn, void *user);
 /* Gives up the lost changes whose IDs are selected, in a staging directory that no stage uses. Returns 0
  * or negative errno. */
-int zc_stage_drop_losses(const char *dir, bool (*selects)(void *user, const char *id), void *user);
+[[nodiscard]] int zc_stage_drop_losses(const char *dir, bool (*selects)(void *user, const char *id),
+                                       void *user);
 /* Reports and forgets the lost changes of a detached source, of which only the identity and credentials
  * are used, or if `src` is NULL, those of a drained stage. Returns 0 if there are none, and otherwise
  * -EIO with a message. Changes that are not reported stay in the staging directory. */
-int zc_stage_report_losses(struct zc_stage *s, const struct zc_stage_source *src,
-                           struct zc_error *err);
+[[nodiscard]] int zc_stage_report_losses(struct zc_stage *s, const struct zc_stage_source *src,
+                                         struct zc_error *err);
 /* Likewise, for only the deleted fragments that earlier mounts had written. */
-int zc_stage_report_inherited_fragments(struct zc_stage *s, struct zc_error *err);
+[[nodiscard]] int zc_stage_report_inherited_fragments(struct zc_stage *s, struct zc_error *err);
 /* Notes that another daemon has taken over the mount. It may be of a release that has no journal, and
  * would never remove this one's entries from the staging directory. */
 void zc_stage_note_successor(struct zc_stage *s);
@@ -562,7 +567,7 @@ void zc_stage_note_successor(struct zc_stage *s);
 /* Blocks while a source that is being removed has unsent files that `src` would inherit. Call it
  * before applications can see `src`, or those files would replace their newer saves. Returns 0, or
  * -ECANCELED if an unmount ends the wait. It ignores a removal that a writer blocks. */
-int zc_stage_await_removals(struct zc_stage *s, const struct zc_stage_source *src);
+[[nodiscard]] int zc_stage_await_removals(struct zc_stage *s, const struct zc_stage_source *src);
 
 /* Recovers the files and lost changes that earlier mounts left for a source. Call it before the source
  * is used. Confirmed files get their names back through `enter` and are uploaded, unless the store

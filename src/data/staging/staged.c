@@ -20,7 +20,7 @@ int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct
        uploads have to free that space first, the first write waits for it instead. */
     int r = f && !f->credentials == !f->source->credentials ? zc_staged_try_reserve(f, 1) : -ENOMEM;
     if (r < 0 && r != -EAGAIN) {
-        stagedir_remove(dir, id, "data");
+        stagedir_discard(dir, id, "data");
         if (f)
             zc_staged_unref(f);
         else

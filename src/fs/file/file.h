@@ -55,7 +55,7 @@ struct zc_files_config {
     const char *access_log; /* path of the access log (see zc_file_log), or NULL for none */
 };
 
-int zc_files_new(const struct zc_files_config *cfg, struct zc_files **out);
+[[nodiscard]] int zc_files_new(const struct zc_files_config *cfg, struct zc_files **out);
 /* Called after the unmount, when no memory mapping of a file can exist any more. Waits for deferred
  * writes, and starts the upload of data that was written through mappings. */
 void zc_files_unmounted(struct zc_files *fs);
@@ -165,8 +165,8 @@ struct zc_file_caller {
 
 /* Writes to a file, and waits for free space or for the store if necessary. Returns the number of
    bytes written, or negative errno. `by` may be NULL. */
-ssize_t zc_file_write(struct zc_files *fs, uint64_t handle, uint64_t off, const void *p, size_t len,
-                      const struct zc_file_caller *by);
+[[nodiscard]] ssize_t zc_file_write(struct zc_files *fs, uint64_t handle, uint64_t off,
+                                    const void *p, size_t len, const struct zc_file_caller *by);
 
 struct zc_file_write_args {
     uint64_t off;

@@ -223,7 +223,7 @@ void backing_readahead_of_scan(const struct handle *h, uint64_t off, size_t len,
 /* direct_io_formats.c */
 /* Returns the index of the inode's format if a file of that format and size is a candidate for
  * direct I/O, else -1. */
-int format_of(struct zc_files *fs, uint64_t node, uint64_t size);
+[[nodiscard]] int format_of(struct zc_files *fs, uint64_t node, uint64_t size);
 /* Whether a file of this format uses direct I/O. False once a reader of the format has been seen to
  * need the page cache. `cached` means that the file is completely on the cache disk. */
 bool format_direct(struct zc_files *fs, int format, bool cached);
@@ -239,7 +239,7 @@ struct access {
     char *path;                     /* relative to the mount point; NULL if the file was unlinked */
     _Atomic uint64_t read, written; /* bytes that the daemon served; excludes passthrough */
 };
-int access_log_new(const char *path, struct access_log **out);
+[[nodiscard]] int access_log_new(const char *path, struct access_log **out);
 /* Writes the buffered lines and frees the log. Gives up after two seconds. */
 void access_log_free(struct access_log *l);
 /* Creates an entry and takes ownership of `path`. Returns NULL if memory is exhausted. */
@@ -310,7 +310,7 @@ struct process_file {
     char name[ZC_NAME_BYTES];
 };
 /* The number of descriptors through which a thread can write to the file, or negative errno. */
-int process_count_writable_fds(pid_t thread, const struct process_file *file);
+[[nodiscard]] int process_count_writable_fds(pid_t thread, const struct process_file *file);
 /* Whether the file is the thread's standard output or standard error. */
 bool process_outputs_to(pid_t thread, const struct process_file *file);
 /* Whether the thread has a shared, writable mapping of the file. This can take milliseconds. */

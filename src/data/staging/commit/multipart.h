@@ -67,8 +67,8 @@ bool upload_fits(const struct stage_upload *up, uint64_t size);
 bool upload_is_even(const struct stage_upload *up, uint64_t size);
 /* Notes that [off, end) was modified and that the file has `size` bytes. Returns false without
  * memory; the call must then be repeated before upload_next. */
-bool upload_wrote(struct stage_upload *up, uint64_t off, uint64_t end, uint64_t size,
-                  uint64_t change, int64_t now);
+[[nodiscard]] bool upload_wrote(struct stage_upload *up, uint64_t off, uint64_t end, uint64_t size,
+                                uint64_t change, int64_t now);
 uint64_t upload_part_len(const struct stage_upload *up, uint32_t part, uint64_t size);
 
 /* Returns the next part to send for a commit of `size` bytes with all changes up to `goal`, or -1.

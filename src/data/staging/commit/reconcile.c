@@ -56,7 +56,7 @@ static bool fingerprint_note(struct zc_staged *f, const struct stage_request *r,
     bool record = f->record.exists && !comparable;
     pthread_mutex_unlock(&f->lock);
     if (record)
-        file_record(f, false);
+        record_update(f);
     return record;
 }
 

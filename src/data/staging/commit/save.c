@@ -368,7 +368,7 @@ int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr
     bool record = (copy || attr) && f->record.exists;
     pthread_mutex_unlock(&f->lock);
     if (record)
-        file_record(f, false);
+        record_update(f);
     commit_step(f);
     return path && !copy ? -ENOMEM : 0;
 }

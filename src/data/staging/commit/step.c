@@ -197,7 +197,7 @@ static void commit_unname(struct zc_staged *f)
     if (empty)
         zc_staged_discard(f);
     else
-        file_record(f, false);
+        record_update(f);
 }
 
 static void commit_do(struct zc_staged *f, struct todo *todo)
@@ -206,7 +206,7 @@ static void commit_do(struct zc_staged *f, struct todo *todo)
     overwrite_discard(todo->obsolete);
     file_return(todo->released);
     if (todo->record)
-        file_record(f, false);
+        record_update(f);
     if (todo->unname)
         commit_unname(f);
     commit_submit(f, todo);
@@ -286,8 +286,8 @@ bool file_discard_on(struct zc_staged *f, enum publication_event event)
     if (loses) /* before the file's record, which shows the same, is removed */
         journal_sync(f->stage);
     overwrite_discard(overwrite_detach_previous(f)); /* first, or a crash would bring it back */
-    file_record(f, false);
-    stagedir_remove(f->stage->dirfd, f->id, "data");
+    record_update(f);
+    stagedir_discard(f->stage->dirfd, f->id, "data");
     commit_step(f);
     file_delist(f);
     return true;

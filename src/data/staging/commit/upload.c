@@ -74,7 +74,8 @@ bool commit_note_range(struct zc_staged *f, uint64_t off, uint64_t end)
     }
     if (!f->upload)
         return false;
-    upload_wrote(f->upload, off, end, f->content.size, f->change.last, now);
+    /* send.c repeats the call before it sends a part, and reports a failure. */
+    (void)upload_wrote(f->upload, off, end, f->content.size, f->change.last, now);
     return upload_part_at(f->upload, off) != upload_part_at(f->upload, end);
 }
 
@@ -99,9 +100,9 @@ bool commit_note_pressure(struct zc_staged *f)
     }
     if (!f->upload && f->writers && f->content.size > f->source->be->traits.put_size_max) {
         f->upload = file_new_upload(f, strdup(f->path));
-        if (f->upload)
-            upload_wrote(f->upload, 0, f->content.size, f->content.size, f->change.last,
-                         zc_now_ns());
+        if (f->upload) /* repeated by send.c */
+            (void)upload_wrote(f->upload, 0, f->content.size, f->content.size, f->change.last,
+                               zc_now_ns());
         work = true;
     }
     return work;

@@ -32,8 +32,10 @@ int zc_staged_adopt(struct zc_staged *f, struct zc_object *o, const struct zc_at
     /* Never unpinned: passthrough readers would get zeros for evicted spans. */
     atomic_fetch_add(&f->content.pins, 1);
     pthread_mutex_lock(&f->lock);
+    /* Without a span map, the whole file is uploaded instead of being copied in the store. */
     if (t->copies && attr->size > t->put_size_max)
-        spans_track(&f->spans, upload_part_size(t, 0, 2 * attr->size), attr->size, f->change.last);
+        (void)spans_track(&f->spans, upload_part_size(t, 0, 2 * attr->size), attr->size,
+                          f->change.last);
     f->space.reserved += taken;
     fill_done(f, attr);
     f->content.passthrough = true;

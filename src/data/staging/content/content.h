@@ -62,18 +62,18 @@ void content_recover(struct zc_staged *f, uint64_t size);
  * lock. */
 void fill_done(struct zc_staged *f, const struct zc_attr *attr);
 /* Copies [at, end) of an object to the staging file. Waits for the store. */
-int fill_now(struct zc_staged *f, struct zc_object *o, uint64_t at, uint64_t end);
+[[nodiscard]] int fill_now(struct zc_staged *f, struct zc_object *o, uint64_t at, uint64_t end);
 
 /* fault_in.c */
 /* Copies span i from the store into the staging file. The caller holds the span lock. */
-int fault_in_span(struct zc_staged *f, uint32_t i);
+[[nodiscard]] int fault_in_span(struct zc_staged *f, uint32_t i);
 /* Faults in [off, end), and keeps it resident until range_unpin. Waits for the store, or without
  * may_block returns -EAGAIN. Returns -EFBIG if some bytes exist only in an unfinished upload. */
-int range_pin(struct zc_staged *f, uint64_t off, uint64_t end, bool may_block);
+[[nodiscard]] int range_pin(struct zc_staged *f, uint64_t off, uint64_t end, bool may_block);
 void range_unpin(struct zc_staged *f);
 /* Returns -EFBIG if the file is append-only (file_is_append_only) and `off` is below its stored
  * end. */
-int range_check_writable(struct zc_staged *f, uint64_t off);
+[[nodiscard]] int range_check_writable(struct zc_staged *f, uint64_t off);
 
 /* disk_writeback.c */
 /* Returns true if enough was written sequentially to start writeback to the local disk. Under the

@@ -177,8 +177,8 @@ static bool fork_file(struct zc_staged *f, struct fork *n)
         return true;
     if (n->fd >= 0) {
         close(n->fd);
-        stagedir_remove(s->dirfd, n->id, "rec");
-        stagedir_remove(s->dirfd, n->id, "data");
+        stagedir_discard(s->dirfd, n->id, "rec");
+        stagedir_discard(s->dirfd, n->id, "data");
     }
     if (n->reserved)
         zc_cache_release_external(s->cfg.cache, n->reserved);

@@ -15,8 +15,8 @@ struct modification {
 };
 /* Takes the content lock, and makes sure that the modification changes no sealed byte. The caller
  * has a pin. After -EAGAIN, drop the pin, call modification_wait, and retry if that returns 0. */
-int modification_begin(struct zc_staged *f, struct modification *m);
+[[nodiscard]] int modification_begin(struct zc_staged *f, struct modification *m);
 void modification_end(struct zc_staged *f);
-int modification_wait(struct zc_staged *f, struct modification *m);
+[[nodiscard]] int modification_wait(struct zc_staged *f, struct modification *m);
 
 #endif

@@ -119,7 +119,7 @@ static int staged_truncate(struct zc_staged *f, uint64_t size)
     requests_recall_truncated(f);
     pthread_mutex_unlock(&f->lock);
     if (record) /* with the old span map, recovery would ignore later writes to the removed spans */
-        file_record(f, false);
+        record_update(f);
     space_release_surplus(f);
     return 0;
 }

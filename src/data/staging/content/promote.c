@@ -181,7 +181,7 @@ static void promote_run(struct zc_job *job, bool ending)
         settled = r != -EAGAIN && promote_end(f, &n);
         if (settled && (r < 0 || promote_adopt(f, &n) < 0))
             /* Not cached; the file will be downloaded on demand. */
-            stagedir_remove(s->dirfd, f->id, "data");
+            stagedir_discard(s->dirfd, f->id, "data");
         free(zc_steal_ptr(&n.sums));
     }
     if (settled) {

@@ -35,7 +35,8 @@ void spans_free(struct stage_spans *sp);
 /* Extends the map to cover the first `bytes` of the file. New spans get the change number
  * `changed`. A different span size, which requires all spans to be resident, resets the map.
  * Returns false without memory. */
-bool spans_track(struct stage_spans *sp, uint64_t size, uint64_t bytes, uint64_t changed);
+[[nodiscard]] bool spans_track(struct stage_spans *sp, uint64_t size, uint64_t bytes,
+                               uint64_t changed);
 void spans_wrote(struct stage_spans *sp, uint64_t off, uint64_t end, uint64_t changed);
 /* Removes the spans beyond the file's new end. */
 void spans_truncate(struct stage_spans *sp, uint64_t end);
@@ -53,6 +54,7 @@ static inline uint64_t spans_nonresident_bytes(const struct stage_spans *sp)
 char *spans_text(const struct stage_spans *sp);
 /* Decodes spans_text for a file of `bytes` bytes. All resident spans count as modified. Returns 0,
  * -ENOMEM or -EBADMSG. */
-int spans_parse(struct stage_spans *sp, uint64_t size, uint64_t bytes, const char *text);
+[[nodiscard]] int spans_parse(struct stage_spans *sp, uint64_t size, uint64_t bytes,
+                              const char *text);
 
 #endif

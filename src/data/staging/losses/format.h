@@ -22,13 +22,13 @@
 /* Appends the line that adds the entry, or that ends it. */
 void loss_format_add_line(struct zc_buf *out, const struct loss *loss, bool ends);
 /* Applies one line, without its line feed, to a table. Returns 0, -EBADMSG or -ENOMEM. */
-int loss_format_apply_line(struct loss_table *t, const char *line, size_t n);
+[[nodiscard]] int loss_format_apply_line(struct loss_table *t, const char *line, size_t n);
 /* Adds the entries of the journal with this ID to a table. Each journal ends only its own entries.
  * Returns 0 or negative errno. */
-int loss_format_read(int dir, const char *id, struct loss_table *t);
+[[nodiscard]] int loss_format_read(int dir, const char *id, struct loss_table *t);
 /* Opens an existing journal for loss_format_append. Returns its descriptor or negative errno. */
-int loss_format_open(int dir, const char *id);
+[[nodiscard]] int loss_format_open(int dir, const char *id);
 /* Appends lines to a journal. `torn`: its last line may be partial. Returns 0 or negative errno. */
-int loss_format_append(int fd, const struct zc_buf *lines, bool torn);
+[[nodiscard]] int loss_format_append(int fd, const struct zc_buf *lines, bool torn);
 
 #endif

@@ -60,10 +60,10 @@ static void journal_remove(struct loss_journal *j, int dir)
 {
     j->removed |= j->fd >= 0 || j->earlier_n;
     if (j->fd >= 0)
-        stagedir_remove(dir, j->id, JOURNAL_SUFFIX);
+        stagedir_discard(dir, j->id, JOURNAL_SUFFIX);
     journal_close(&j->fd);
     while (j->earlier_n)
-        stagedir_remove(dir, j->earlier[--j->earlier_n], JOURNAL_SUFFIX);
+        stagedir_discard(dir, j->earlier[--j->earlier_n], JOURNAL_SUFFIX);
     j->bytes = j->rewritten_bytes = 0;
     j->incomplete = j->failure_logged = false;
 }
@@ -171,7 +171,7 @@ static int journal_rewrite(struct zc_stage *s, int dir, bool only_unmounted)
     if (r == 0 && (fsync(fd) < 0 || fsync(dir) < 0))
         r = -errno;
     if (r < 0) {
-        stagedir_remove(dir, id, JOURNAL_SUFFIX);
+        stagedir_discard(dir, id, JOURNAL_SUFFIX);
         return r;
     }
     journal_remove(j, dir);
@@ -267,8 +267,8 @@ int journal_load(struct zc_stage *s)
     int r = stagedir_each(s->dirfd, journal_found, s);
     if (s->cfg.inherits) /* a handover follows all deferred deletions, and includes all files */
         loss_table_remove(t, (struct loss_range){0, t->n}, journal_is_tentative, NULL);
-    else
-        loss_table_inherit(t);
+    else if (loss_table_inherit(t) < 0)
+        return -ENOMEM;
     return r;
 }
 

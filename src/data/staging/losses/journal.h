@@ -34,7 +34,7 @@ void journal_init(struct loss_journal *j);
 /* Syncs and closes the journal. It stays on disk if it has entries. */
 void journal_free(struct zc_stage *s);
 /* Reads the entries that earlier daemons have left. Returns 0 or negative errno. */
-int journal_load(struct zc_stage *s);
+[[nodiscard]] int journal_load(struct zc_stage *s);
 /* Begins to write the journal, once no other daemon can continue with the mount. May be repeated. */
 void journal_start(struct zc_stage *s);
 /* Notes that an entry was added or changed, or that it ends. The caller holds stage_losses.lock. */

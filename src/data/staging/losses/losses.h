@@ -81,6 +81,6 @@ void losses_settle(struct zc_stage *s, const struct zc_stage_source *src);
 
 /* report.c */
 /* Gives up the lost change with this ID. Returns 0 or -ENOENT. */
-int losses_drop(struct zc_stage *s, const char *id);
+[[nodiscard]] int losses_drop(struct zc_stage *s, const char *id);
 
 #endif

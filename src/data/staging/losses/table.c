@@ -7,6 +7,7 @@
 #include "base/digest.h"
 #include "base/text.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -159,17 +160,20 @@ void loss_table_free(struct loss_table *t)
     free(t->at);
 }
 
-void loss_table_inherit(struct loss_table *t)
+int loss_table_inherit(struct loss_table *t)
 {
+    int r = 0;
     autotable left = *t;
     *t = (struct loss_table){0};
     for (size_t i = 0; i < left.n; i++) {
         struct loss *loss = left.at[i];
         loss->facts.inherited = true;
         loss->kind = loss_final_kind(loss);
-        loss_table_insert(t, loss);
+        if (!loss_table_insert(t, loss))
+            r = -ENOMEM;
     }
     left.n = 0;
+    return r;
 }
 
 void loss_table_each(const struct loss_table *t, zc_stage_loss_fn *fn, void *user)

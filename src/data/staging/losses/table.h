@@ -60,13 +60,14 @@ struct loss_range loss_table_below(const struct loss_table *t, const char *ident
                                    const char *dir);
 /* Adds an entry, which replaces the one that loss_table_find returns. Returns false if `take` is NULL, or
  * without memory. */
-bool loss_table_insert(struct loss_table *t, struct loss *take);
+[[nodiscard]] bool loss_table_insert(struct loss_table *t, struct loss *take);
 /* Removes the entries of the range for which `selects` returns true, or all if it is NULL. */
 typedef bool loss_filter(struct loss *loss, void *user);
 void loss_table_remove(struct loss_table *t, struct loss_range range, loss_filter *selects,
                        void *user);
-/* Turns the entries of a daemon that has ended into those that the next mount reports. */
-void loss_table_inherit(struct loss_table *t);
+/* Turns the entries of a daemon that has ended into those that the next mount reports. Returns 0 or
+ * -ENOMEM. */
+[[nodiscard]] int loss_table_inherit(struct loss_table *t);
 /* Calls fn for each entry that is not tentative. */
 void loss_table_each(const struct loss_table *t, zc_stage_loss_fn *fn, void *user);
 

@@ -25,9 +25,10 @@ int zc_stage_inspect_losses(const char *dir, zc_stage_loss_fn *fn, void *user)
     if (fd < 0)
         return errno == ENOENT ? 0 : -errno;
     int r = stagedir_each(fd, inspect_journal, &(struct inspection){fd, &table});
+    if (r == 0)
+        r = loss_table_inherit(&table);
     if (r < 0)
         return r;
-    loss_table_inherit(&table);
     loss_table_each(&table, fn, user);
     return 0;
 }

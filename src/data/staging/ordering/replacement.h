@@ -17,7 +17,7 @@ struct replacement {
 
 /* Prepares the rename of f to `path`, the path of r->target. Returns -EAGAIN if it cannot be
  * deferred. After a success, the caller must call replacement_end. */
-int replacement_begin(struct replacement *r, struct zc_staged *f, const char *path);
+[[nodiscard]] int replacement_begin(struct replacement *r, struct zc_staged *f, const char *path);
 /* Gives f the values that its recovery record needs under the new path. Under its lock. */
 void replacement_inherit(const struct replacement *r, struct zc_staged *f);
 /* Makes f the next save of the target's path, unless the rename has failed with `err`. */

@@ -97,7 +97,7 @@ static void rewrite_keep_previous(struct zc_staged *f)
         save->overwrite.kept |= confirmed;
         pthread_mutex_unlock(&save->lock);
         if (confirmed) {
-            file_record(save, false);
+            record_update(save);
             zc_staged_unref(save);
             return;
         }

@@ -46,7 +46,7 @@ bool fragment_is_below(const char *path, const char *dir);
 int64_t comparison_next_interval(int64_t interval_ns);
 
 /* Asks the store for the file at the path, and sets `stored`. Returns 0 or negative errno. */
-int comparison_look(struct comparison *c);
+[[nodiscard]] int comparison_look(struct comparison *c);
 /* After that, returns true if the file is another save than the base, and not an earlier one. */
 bool comparison_found_later_save(const struct comparison *c);
 /* Returns the change that has superseded the fragment, or NULL if the store shows none. Blocks. */

@@ -32,7 +32,7 @@ static void fragment_supersede(struct zc_staged *f, const char *cause)
         diagnosis_set(&f->diagnosis, DIAGNOSIS_SUPERSEDED, cause);
     pthread_mutex_unlock(&f->lock);
     if (changes)
-        file_record(f, false);
+        record_update(f);
 }
 
 static void fragment_note_directory(struct zc_staged *f, enum directory_fact fact)
@@ -43,7 +43,7 @@ static void fragment_note_directory(struct zc_staged *f, enum directory_fact fac
         diagnosis_note_directory(&f->diagnosis, fact);
     pthread_mutex_unlock(&f->lock);
     if (changes)
-        file_record(f, false);
+        record_update(f);
 }
 
 /* ------------------------------------------------------------------ comparison with the store */
@@ -118,7 +118,7 @@ static void failed_save_check(struct zc_staged *f, const struct zc_stage_source 
     if (f->content.size == 0) /* nothing is left to keep; see file_needs_record */
         diagnosis_clear(&f->diagnosis);
     pthread_mutex_unlock(&f->lock);
-    file_record(f, false);
+    record_update(f);
 }
 
 void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src)

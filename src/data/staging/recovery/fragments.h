@@ -46,6 +46,6 @@ void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src);
 /* Finds the store's file that the upload of a quarantined file would replace. Blocks for at most a
  * few seconds. Returns 0, -ENOENT if there is none or the file is not quarantined, or another
  * negative errno. */
-int file_find_target(struct zc_staged *f, struct zc_attr *stored);
+[[nodiscard]] int file_find_target(struct zc_staged *f, struct zc_attr *stored);
 
 #endif

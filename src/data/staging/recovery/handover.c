@@ -105,6 +105,8 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "record_exists", f->record.exists);
     if (s->loads)
         f->record.safe = f->record.exists;
+    if (f->record.failed) /* the next daemon repeats the write */
+        record_mark_outdated(f);
     ZC_STATE(s, "record_outdated", f->record.outdated);
     ZC_STATE(s, "record_synced", f->record.synced);
     ZC_STATE(s, "record_written_ns", f->record.written_ns);

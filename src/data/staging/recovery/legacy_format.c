@@ -103,7 +103,7 @@ static int base_migrate(void *user, const char *id, const char *suffix)
     if (e < 0)
         zc_warn("%s.base: cannot convert this legacy recovery record: %s", id, strerror(-e));
     else
-        stagedir_remove(dir, id, suffix);
+        stagedir_discard(dir, id, suffix);
     return 0;
 }
 
@@ -115,6 +115,5 @@ bool legacy_migrate(int dir)
                 strerror(-e));
     else
         unlinkat(dir, LEGACY_SLOTS, 0);
-    stagedir_each(dir, base_migrate, &dir);
-    return e == 0;
+    return stagedir_each(dir, base_migrate, &dir) == 0 && e == 0;
 }

@@ -65,14 +65,14 @@ struct stage_record {
     char *to;          /* only for a directory rename: the new name of `path` */
 };
 void stage_record_free(struct stage_record *r);
-int stage_record_encode(const struct stage_record *r, struct zc_buf *out);
+[[nodiscard]] int stage_record_encode(const struct stage_record *r, struct zc_buf *out);
 /* Parses a record, which the caller frees with stage_record_free. Returns -EBADMSG if the text is
  * malformed or has unknown keys. */
-int stage_record_decode(const char *p, size_t n, struct stage_record *out);
+[[nodiscard]] int stage_record_decode(const char *p, size_t n, struct stage_record *out);
 /* Appends a value in the encoding of records, which leaves no space or line feed in it. */
 void record_add_value(struct zc_buf *out, const char *value);
 /* Decodes such a value into a string that the caller frees. Returns 0, -EBADMSG or -ENOMEM. */
-int record_parse_value(const char *s, size_t n, char **out);
+[[nodiscard]] int record_parse_value(const char *s, size_t n, char **out);
 /* Returns true for a path that zc_backend_submit accepts: not empty, no slash at either end. */
 bool record_is_path(const char *path);
 /* Returns true if `src` may complete the work that a source with this identity and these credentials
@@ -91,33 +91,40 @@ void stagedir_name(const char *id, const char *suffix, char out[STAGEDIR_NAME_BY
 void stagedir_new_id(char id[RECORD_ID + 1]);
 void stagedir_data_name(const char *id, char out[STAGEDIR_NAME_BYTES]);
 /* Creates an empty staging file with a new ID. Returns its descriptor or negative errno. */
-int stagedir_create(int dir, char id[RECORD_ID + 1]);
+[[nodiscard]] int stagedir_create(int dir, char id[RECORD_ID + 1]);
 /* Returns true if the file ID.SUFFIX exists. */
 bool stagedir_has(int dir, const char *id, const char *suffix);
 /* Opens an existing staging file. Returns its descriptor or negative errno. */
-int stagedir_open(int dir, const char *id);
+[[nodiscard]] int stagedir_open(int dir, const char *id);
 /* Writes the record of a file or of a directory rename. With `sync`, the record and the entries of
  * the staging directory are durable on return. */
-int stagedir_write_record(int dir, const char *id, const struct stage_record *r, bool sync);
+[[nodiscard]] int stagedir_write_record(int dir, const char *id, const struct stage_record *r,
+                                        bool sync);
 /* Reads the record ID.SUFFIX, which the caller frees. Returns 0 or negative errno. */
-int stagedir_read_record(int dir, const char *id, const char *suffix, struct stage_record *out);
+[[nodiscard]] int stagedir_read_record(int dir, const char *id, const char *suffix,
+                                       struct stage_record *out);
 /* Reads ID.cred into *out, which the caller frees. Without that file, leaves *out and returns 0. */
-int stagedir_read_credentials(int dir, const char *id, char **out);
+[[nodiscard]] int stagedir_read_credentials(int dir, const char *id, char **out);
 /* Returns the modification time of a file's record, since the epoch; 0 if there is no record. */
 int64_t stagedir_record_time(int dir, const char *id);
 /* Returns true if the system has rebooted since this time of a record. */
 bool stagedir_predates_boot(int64_t written_ns);
 /* Removes the file ID.SUFFIX, and with a record its ID.cred, ID.ord and ID.kept, if they exist. */
-int stagedir_remove(int dir, const char *id, const char *suffix);
+[[nodiscard]] int stagedir_remove(int dir, const char *id, const char *suffix);
+/* Like stagedir_remove, for a file that is no longer needed. It logs a failure, and the next mount
+ * finds the file as it would after a crash at this point. */
+void stagedir_discard(int dir, const char *id, const char *suffix);
 /* Calls fn for each file named ID.SUFFIX. Stops at a non-zero result and returns it. */
-int stagedir_each(int dir, int (*fn)(void *user, const char *id, const char *suffix), void *user);
+[[nodiscard]] int stagedir_each(int dir, int (*fn)(void *user, const char *id, const char *suffix),
+                                void *user);
 
 /* Converts records in legacy formats to the current format. Returns false if some could not be
  * converted; staging files without a record must then be kept. */
 bool legacy_migrate(int dir);
 /* Calls fn for each record in the legacy "slots" file. Stops at a non-zero result and returns
  * it. */
-int legacy_each_record(int dir, int (*fn)(void *user, const char *id, const struct stage_record *r),
-                       void *user);
+[[nodiscard]] int
+legacy_each_record(int dir, int (*fn)(void *user, const char *id, const struct stage_record *r),
+                   void *user);
 
 #endif

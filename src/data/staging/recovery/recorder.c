@@ -76,9 +76,7 @@ static void file_remove_record(struct zc_staged *f)
 {
     zc_assert_locked(&f->record.lock);
     struct zc_stage *s = f->stage;
-    int r = stagedir_remove(s->dirfd, f->id, "rec");
-    if (r < 0)
-        zc_warn("%s/%s.rec cannot be removed: %s", s->dir, f->id, strerror(-r));
+    stagedir_discard(s->dirfd, f->id, "rec"); /* recovery ignores a record without its data */
     if (!f->record.synced)
         return;
     f->record.synced = false;
@@ -119,7 +117,7 @@ int file_record(struct zc_staged *f, bool sync)
     int e = 0;
     pthread_mutex_lock(&f->record.lock);
     pthread_mutex_lock(&f->lock);
-    bool had = f->record.exists;
+    bool had = f->record.exists, had_failed = f->record.failed;
     enum verdict verdict = file_is_unsent(f) ? file_verdict(f, EVENT_CRASH) : VERDICT_DISCARD;
     uint64_t sealed = f->seal.change;
     bool has = f->record.exists = verdict != VERDICT_DISCARD && file_needs_record(f);
@@ -140,17 +138,29 @@ int file_record(struct zc_staged *f, bool sync)
     } else if (had) {
         file_remove_record(f);
     }
-    if (e < 0)
+    if (e < 0 && !had_failed)
         zc_warn("%s/%s.rec cannot be written: %s; a crash would lose what was written to %s",
                 f->stage->dir, f->id, strerror(-e), r.path ? r.path : "a file");
     file_note_missing_record(f, e < 0 && !stagedir_has(f->stage->dirfd, f->id, "rec"));
     pthread_mutex_lock(&f->lock);
+    f->record.failed = e < 0;
     f->record.safe = e < 0 ? f->record.safe : r.safe;
     f->record.finished &= e < 0 || r.finished;
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_unlock(&f->record.lock);
     stage_record_free(&r);
     return e;
+}
+
+void record_update(struct zc_staged *f)
+{
+    (void)file_record(f, false); /* see record_is_due */
+}
+
+bool record_is_due(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    return f->record.failed || (!f->record.exists && file_is_unsent(f) && file_needs_record(f));
 }
 
 int record_prepare_modification(struct zc_staged *f)
@@ -212,6 +222,7 @@ void record_fork(struct zc_staged *f, struct zc_staged *p, bool reversed)
     zc_assert_locked(&f->record.lock);
     p->record.safe = f->record.exists;
     p->record.synced = f->record.synced;
+    p->record.failed = f->record.failed;
     p->record.exists = f->record.exists || reversed;
     p->record.outdated = f->record.outdated || reversed;
     if (!reversed)

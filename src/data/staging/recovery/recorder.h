@@ -15,6 +15,7 @@ struct staged_record {
     pthread_mutex_t lock;
     bool exists;            /* the record is on disk, or is being written */
     bool outdated;          /* the record must be rewritten or removed */
+    bool failed;            /* the last write failed, so the periodic scan repeats it */
     bool synced;            /* the record and the data are durable across a power failure */
     uint64_t synced_change; /* the last sealed change that is known to be durable */
     bool safe;              /* the record on disk may say that the file is confirmed */
@@ -33,10 +34,13 @@ static inline void record_free(struct staged_record *record)
 /* Writes the file's current state to its recovery record, or removes the record if nothing is
  * unsent. With `sync`, the caller has synced the data, and the record is durable on return.
  * Returns 0 or negative errno. */
-int file_record(struct zc_staged *f, bool sync);
+[[nodiscard]] int file_record(struct zc_staged *f, bool sync);
+/* Like file_record without `sync`, after an event that has happened and cannot be refused. If the
+ * disk refuses the record, the failure is logged, and the write is repeated until it succeeds. */
+void record_update(struct zc_staged *f);
 /* Updates the record before a modification if the next mount would take the modified file for
  * confirmed, or a command would take it for finished. The caller holds only the content lock. */
-int record_prepare_modification(struct zc_staged *f);
+[[nodiscard]] int record_prepare_modification(struct zc_staged *f);
 
 /* The remaining functions are called under the lock. */
 /* Returns true if the recovery record is to say `finished` (record.h). */
@@ -44,6 +48,8 @@ bool file_is_finished(const struct zc_staged *f);
 /* Returns true if an unsent file must outlive its mount. An empty one must only if it is a save, such as
  * a marker or a truncation, that was confirmed or has failed. */
 bool file_needs_record(const struct zc_staged *f);
+/* Returns true if the periodic scan must write the file's first record, or repeat a failed write. */
+bool record_is_due(const struct zc_staged *f);
 /* Makes the next commit_step write or remove the record. */
 void record_mark_outdated(struct zc_staged *f);
 /* Like record_mark_outdated, but only if the file has a record. */

@@ -45,7 +45,7 @@ struct stage_move *zc_stage_move_begin(struct zc_stage *s, struct zc_stage_sourc
         return NULL;
     }
     close(fd);
-    stagedir_remove(dir, m->id, "data");
+    stagedir_discard(dir, m->id, "data");
     char mark[ZC_MARK_BYTES];
     zc_mark_new("", mark);
     m->r = (struct stage_record){.source = strdup(src->identity),
@@ -73,7 +73,7 @@ const char *zc_stage_move_mark(const struct stage_move *m)
 void zc_stage_move_end(struct zc_stage *s, struct stage_move *m, bool over)
 {
     if (over && m)
-        stagedir_remove(s->dirfd, m->id, "move");
+        stagedir_discard(s->dirfd, m->id, "move");
     if (m)
         move_free(m);
 }
@@ -96,7 +96,7 @@ static void move_follow(struct zc_stage *s, const struct stage_record *r)
         }
         pthread_mutex_unlock(&f->lock);
         if (hit)
-            file_record(f, false);
+            record_update(f);
     }
     losses_follow_resumed_rename(s, r->source, r->path, r->to);
 }
@@ -239,7 +239,7 @@ static int recover_found(void *user, const char *id, const char *suffix)
                   !stagedir_has(s->dirfd, id, "move");
     if (half || orphan || (data && !scan->strays && !stagedir_has(s->dirfd, id, "rec")) ||
         (file && !stagedir_has(s->dirfd, id, "data"))) {
-        stagedir_remove(s->dirfd, id, suffix);
+        stagedir_discard(s->dirfd, id, suffix);
     } else if (file || strcmp(suffix, "move") == 0) {
         int e = stagedir_read_record(s->dirfd, id, suffix, &r);
         if (e == 0 && file == !r.to)
@@ -347,7 +347,7 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
         commit_schedule(f, zc_now_ns());
         pthread_mutex_unlock(&f->lock);
     } else if (replaced) { /* record it as unconfirmed, so that no later mount uploads it */
-        file_record(f, false);
+        record_update(f);
     }
     commit_step(f); /* aborts a multipart upload that the crash left unfinished */
     if (!sends)

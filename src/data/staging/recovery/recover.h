@@ -6,7 +6,7 @@
 #include "data/staging/stage.h"
 
 /* Loads the recovery records in the staging directory. */
-int recover_scan(struct zc_stage *s);
+[[nodiscard]] int recover_scan(struct zc_stage *s);
 void recover_free(struct zc_stage *s);
 
 #endif

@@ -154,6 +154,13 @@ int stagedir_remove(int dir, const char *id, const char *suffix)
     return 0;
 }
 
+void stagedir_discard(int dir, const char *id, const char *suffix)
+{
+    int r = stagedir_remove(dir, id, suffix);
+    if (r < 0)
+        zc_warn("%s.%s cannot be removed from the staging directory: %s", id, suffix, strerror(-r));
+}
+
 int64_t stagedir_record_time(int dir, const char *id)
 {
     struct stat st;

@@ -14,6 +14,7 @@
  * version for the same bytes, though, so base versions are translated to the versions of the
  * copies.
  */
+#include "base/log.h"
 #include "data/staging/retry.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/symlinks/link_trust.h"
@@ -83,7 +84,9 @@ static void below_resume(const struct rename_below *b, struct zc_staged *f, bool
     if (was && asprintf(&path, "%s%s", b->e->to_path, was + strlen(b->e->path)) < 0)
         path = NULL;
     is.attr.version = path ? below_version(b, path, is.version) : NULL;
-    zc_staged_resume(f, path, path ? &is.attr : NULL);
+    if (zc_staged_resume(f, path, path ? &is.attr : NULL) < 0 || (moved && !path))
+        zc_err("%s was renamed, but an unsent file in it keeps its old path: out of memory",
+               b->e->path);
 }
 
 static void below_end(struct edit *e, bool moved)

@@ -73,7 +73,8 @@ static void set_done(struct zc_req *req, int err)
  * a version without them. */
 static bool set_written(struct edit *e)
 {
-    zc_staged_set(e->file.f, &e->req.set);
+    /* A file that refuses them has no name, or is in the store and so gets the request. */
+    (void)zc_staged_set(e->file.f, &e->req.set);
     set_own(e);
     const struct zc_staged_status is = zc_staged_status(e->file.f);
     return !is.in_store && !is.sending;
