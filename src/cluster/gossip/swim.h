@@ -47,7 +47,7 @@ struct zc_swim_addr {
 bool zc_swim_addr_eq(const struct zc_swim_addr *a, const struct zc_swim_addr *b);
 
 /* Member states. The first four values are those of the wire protocol. */
-enum zc_swim_state {
+enum zc_swim_state : uint8_t {
     ZC_SWIM_ALIVE,
     ZC_SWIM_SUSPECT,
     ZC_SWIM_DEAD,

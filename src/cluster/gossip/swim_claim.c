@@ -114,7 +114,7 @@ void claim_ack(struct zc_swim *s, uint32_t seq)
 }
 
 /* Of two claims with equal incarnations the graver one counts, as in SWIM. */
-static bool outweighs(const struct claim *c, uint8_t state, uint32_t incarnation)
+static bool outweighs(const struct claim *c, enum zc_swim_state state, uint32_t incarnation)
 {
     return c->incarnation > incarnation || (c->incarnation == incarnation && c->state >= state);
 }
@@ -123,7 +123,7 @@ void claim_make(struct zc_swim *s, uint32_t m, enum zc_swim_state state, uint32_
                 struct node *n)
 {
     struct claim *had = s->members[m].claim, *c = had ? had : calloc(1, sizeof(*c));
-    if (!c || (had && outweighs(had, (uint8_t)state, incarnation))) {
+    if (!c || (had && outweighs(had, state, incarnation))) {
         node_unref(n);
         if (!c && state == ZC_SWIM_PENDING)
             member_drop(s, m);
@@ -131,7 +131,7 @@ void claim_make(struct zc_swim *s, uint32_t m, enum zc_swim_state state, uint32_
     }
     node_unref(c->node);
     c->node = n;
-    c->state = (uint8_t)state;
+    c->state = state;
     c->incarnation = incarnation;
     c->asked = c->acks = 0;
     if (!had) {

@@ -202,9 +202,9 @@ uint32_t member_add(struct zc_swim *s, struct node *n, uint32_t incarnation)
     return m;
 }
 
-static uint32_t *state_counter(struct zc_swim *s, uint8_t state)
+static uint32_t *state_counter(struct zc_swim *s, enum zc_swim_state state)
 {
-    switch ((enum zc_swim_state)state) {
+    switch (state) {
     case ZC_SWIM_ALIVE:
         return &s->n_alive;
     case ZC_SWIM_SUSPECT:
@@ -222,12 +222,12 @@ void member_set_state(struct zc_swim *s, uint32_t m, enum zc_swim_state state)
     if (x->state == state)
         return;
     --*state_counter(s, x->state);
-    ++*state_counter(s, (uint8_t)state);
+    ++*state_counter(s, state);
     if (x->state == ZC_SWIM_PENDING) {
         s->n_known++;
         member_into_order(s, m);
     }
-    x->state = (uint8_t)state;
+    x->state = state;
     x->since = s->now;
     x->last_asked = false;
     if ((state == ZC_SWIM_DEAD || state == ZC_SWIM_LEFT) && s->next_reap == NEVER)

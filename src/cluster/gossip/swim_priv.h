@@ -53,6 +53,15 @@ struct node {
     uint32_t refs;
 };
 
+/* How this node gossips about a member that it has just learned of. */
+enum tell : uint8_t {
+    TELL, /* normally, as new information */
+    /* With lower priority and half as often: it came from a state exchange, so other nodes probably
+     * know it. */
+    TELL_LATE,
+    TELL_NOT, /* not at all: the nodes that reported it have already gossiped it */
+};
+
 struct member {
     struct node *node;           /* NULL: the slot is free */
     struct rumour *rumour;       /* queued gossip about this member, or NULL */
@@ -60,19 +69,10 @@ struct member {
     struct claim *claim;         /* claim being verified with this member, or NULL */
     int64_t since;
     uint32_t incarnation;
-    uint32_t next;   /* next slot in the hash bucket, or in the free list */
-    uint8_t state;   /* enum zc_swim_state */
-    uint8_t tell;    /* while pending: the enum tell to apply once it has responded */
+    uint32_t next; /* next slot in the hash bucket, or in the free list */
+    enum zc_swim_state state;
+    enum tell tell;  /* while pending: applied once it has responded */
     bool last_asked; /* a dead member has been given its last chance to refute */
-};
-
-/* How this node gossips about a member that it has just learned of. */
-enum tell {
-    TELL, /* normally, as new information */
-    /* With lower priority and half as often: it came from a state exchange, so other nodes probably
-     * know it. */
-    TELL_LATE,
-    TELL_NOT, /* not at all: the nodes that reported it have already gossiped it */
 };
 
 /* A timer that calls `fire` at the time `at`. It is embedded in the struct that it belongs to. */
@@ -103,7 +103,7 @@ struct claim {
     struct node *node; /* for an ALIVE claim: the claimed description */
     uint32_t member, incarnation;
     uint32_t seqs[CLAIM_ASKS]; /* sequence numbers of its pings; 0 once acknowledged */
-    uint8_t state;             /* the claimed state, never SUSPECT; PENDING claims that it exists */
+    enum zc_swim_state state;  /* the claimed state, never SUSPECT; PENDING claims that it exists */
     uint8_t asked, acks;
     bool active;
 };

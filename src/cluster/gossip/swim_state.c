@@ -153,7 +153,7 @@ void state_set_alive(struct zc_swim *s, uint32_t m, struct node *n, uint32_t inc
 {
     struct member *x = &s->members[m];
     struct node *old = x->node;
-    uint8_t was = x->state;
+    enum zc_swim_state was = x->state;
     bool same = n->pub.meta_len == old->pub.meta_len &&
                 (n->pub.meta_len == 0 || memcmp(n->pub.meta, old->pub.meta, n->pub.meta_len) == 0);
     state_end_suspicion(s, m);

@@ -97,7 +97,7 @@ static void holders_set_kind(struct peer_holders *h, struct peer_holder *e,
         h->records++;
     else if (kind != PEER_RECORD && e->kind == PEER_RECORD)
         h->records--;
-    e->kind = (uint8_t)kind;
+    e->kind = kind;
     e->offered = 0;
 }
 

@@ -17,7 +17,7 @@
 
 #define PEER_HOLDERS_MAX (1U << 19) /* entries of 32 bytes each */
 
-enum peer_holder_kind {
+enum peer_holder_kind : uint8_t {
     PEER_REQUESTER, /* the node has only requested the piece */
     PEER_HINT,
     PEER_RECORD,
@@ -26,8 +26,8 @@ enum peer_holder_kind {
 struct peer_holder {
     uint64_t key;
     uint8_t node[ZC_NODE_ID];
-    uint32_t at_s;   /* time of the last request for the piece; 0: unused entry */
-    uint8_t kind;    /* enum peer_holder_kind */
+    uint32_t at_s; /* time of the last request for the piece; 0: unused entry */
+    enum peer_holder_kind kind;
     uint8_t offered; /* number of units in the holder's offer; 0 if it was sent to the store */
     bool queued;     /* a pull is queued */
 };

@@ -198,7 +198,7 @@ static bool content_track(struct zc_cache *c, uint32_t slot, enum content_state 
                                                  .serial = x->serial,
                                                  .prev = slot,
                                                  .next = slot,
-                                                 .state = (uint8_t)state,
+                                                 .state = state,
                                                  .queued = content_at(x, slot)->queued};
     x->pending++;
     return true;

@@ -19,7 +19,7 @@
 #include "data/cache/index.h"
 #include "data/cache/table.h"
 
-enum content_state {
+enum content_state : uint8_t {
     CONTENT_NONE,      /* incomplete, or too small to share */
     CONTENT_NEW,       /* complete, but its key has not been computed */
     CONTENT_CANDIDATE, /* waits to be merged with a head that has the same key */
@@ -35,10 +35,10 @@ struct content_file {
     uint32_t serial;     /* identifies the backing file for as long as it is complete; never 0 */
     uint32_t equal_to;   /* a candidate: the serial of a file with the same bytes, or 0 */
     uint32_t prev, next; /* the circular list of the group's slots */
-    uint8_t state;       /* enum content_state */
-    uint8_t failures;    /* attempts to merge that found a file open in another process */
-    bool listed;         /* content_find can return it */
-    bool queued;         /* the slot is in the queue, perhaps on behalf of an earlier object */
+    enum content_state state;
+    uint8_t failures; /* attempts to merge that found a file open in another process */
+    bool listed;      /* content_find can return it */
+    bool queued;      /* the slot is in the queue, perhaps on behalf of an earlier object */
 };
 
 struct content_queue {
