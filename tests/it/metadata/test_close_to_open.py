@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 from servers.filterproxy import Rejection
-from servers.writestore import WriteStore
+from servers.writestore import Refusal, WriteStore
 from support.held_responses import HeldResponse
 from support.idle_clock import let_timers_run
 from support.loopback import Nodes
@@ -171,6 +171,32 @@ def test_a_listing_of_several_pages_has_the_files_that_are_not_uploaded_yet(zc, 
         zc.finish()
 
 
+@pytest.mark.parametrize("has_open_file", [False, True], ids=["alone", "beside-a-log"])
+def test_a_listing_of_several_pages_keeps_a_file_that_is_replaced_meanwhile(zc, pool, has_open_file):
+    names, second_page, is_stale = [f"{number:04}" for number in range(1100)], threading.Event(), threading.Event()
+
+    def hold_second_page(kind, request):
+        if "continuation-token" in request.path:
+            second_page.set()
+            is_stale.wait(HANG_S)
+
+    with WriteStore(dict.fromkeys(names, b"stored") | {"0000": bytes(40 << 20)}) as store:
+        m = zc.mount("s3://bucket", "--writable", "--prefetch", "off", server=store)
+        with open(m.join("0000"), "rb", buffering=0) as reader, \
+                open(m.join("log"), "wb") if has_open_file else contextlib.nullcontext():
+            settle([m])
+            store.before = hold_second_page
+            listing = pool.submit(os.listdir, m)
+            try:
+                assert second_page.wait(HANG_S)
+                store.put("0000", b"new")
+                assert error_of(os.pread, reader.fileno(), 10, 35 << 20) == errno.ESTALE
+            finally:
+                is_stale.set()
+            assert listing.result(HANG_S) == names + ["log"] * has_open_file
+        zc.finish()
+
+
 def test_the_fsync_of_a_large_directory_does_not_wait_for_its_listing(zc, pool):
     """SQLite syncs the directory at each commit, while its journal is open."""
     synced = threading.Event()
@@ -305,6 +331,20 @@ def test_a_file_that_may_not_be_read_can_still_be_replaced_and_deleted(zc, bucke
             assert Path(m, name).stat().st_size == len(text) and Path(m, name).read_text() == text
         Path(m, name).unlink()
     assert os.listdir(m) == []
+
+
+def test_a_file_that_may_not_be_read_is_found_at_the_end_of_a_large_directory(zc):
+    def refuse_reads(kind, request):
+        if kind == "read" and request.key:
+            raise Refusal(403, "AccessDenied")
+
+    with WriteStore({f"{number:04}": b"stored" for number in range(6500)}) as store:
+        m = zc.mount("s3://bucket", "--writable", "--prefetch", "off", server=store)
+        store.before = refuse_reads
+        assert os.stat(m.join("6499")).st_size == 6
+        os.unlink(m.join("6499"))
+        assert error_of(os.stat, m.join("6499")) == errno.ENOENT
+        zc.finish()
 
 
 # ------------------------------------------------------------------ scans
@@ -475,6 +515,14 @@ def test_zipfile_keeps_an_archive_if_the_store_returns_between_its_opens(zc, buc
     with zipfile.ZipFile(path) as archive:
         assert archive.namelist() == ["first"]
     path.write_bytes(b"A program that has read the file may replace it.")
+
+
+def test_with_a_ttl_the_truncation_after_an_outage_is_refused_only_twice(zc, bucket, idle_clock):
+    bucket.put("model", b"old")
+    save = Path(mount(zc, bucket, "--writable", *LONG_TTL), "model").write_text
+    with outage(bucket):
+        assert error_of(save, "new") == errno.EIO
+    assert [error_of(save, "new") for _ in range(2)] == [errno.EIO] * 2 and save("new") == 3
 
 
 def test_a_save_that_is_repeated_after_an_outage_succeeds(zc, bucket, idle_clock):

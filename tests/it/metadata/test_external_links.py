@@ -72,17 +72,18 @@ def test_a_target_may_enter_the_mount_through_local_links(zc, bucket, local, wor
     point, cache = zc.place()
     name = Path(point).name
     for link, target in {"parent": Path(point).parent, "mount": point, "train": "mount/train", "loop": "loop",
-                         "file": local}.items():
+                         "file": local, "own-root": "/proc/self/root"}.items():
         Path(work, link).symlink_to(target)
     inside = [f"parent/{name}/train/0.jpg", "mount/train/0.jpg", "train/0.jpg", "./train//0.jpg",
               "train/../train/0.jpg", f"parent/../{Path(point).parent.name}/{name}/train/0.jpg"]
-    outside = ["file", "loop/0.jpg", "none/0.jpg", "mount/../local", "train/top/../local", "train/out"]
+    outside = ["file", "loop/0.jpg", "none/0.jpg", "mount/../local", "train/top/../local", "train/out",
+               f"own-root{point}/train/0.jpg"]
     bucket.write({"train/0.jpg": SAMPLE, "train/top": "..", "train/out": local})
     bucket.write({f"link{i}": f"{work}/{target}" for i, target in enumerate(inside + outside)})
     m = zc.mount(bucket.url, server=bucket, point=point, cache=cache)
     expected = dict.fromkeys(inside, SAMPLE) | dict.fromkeys(outside, REFUSED)
     assert {target: follow(m, f"link{i}") for i, target in enumerate(expected)} == expected
-    assert os.readlink(m.join("link0")) == m.join("train/0.jpg")
+    assert os.readlink(m.join("link0")) == f"{work}/{inside[0]}"  # a job may prune all files but this one
 
 
 def test_the_kernel_gets_no_target_that_a_later_change_could_turn_outwards(zc, bucket):

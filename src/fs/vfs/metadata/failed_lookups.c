@@ -18,6 +18,7 @@ struct failed_lookup {
     uint32_t dir;
     pid_t thread;
     unsigned successes;
+    unsigned refusals; /* the kernel sends no lookup for a name that it has cached */
     char name[];
 };
 
@@ -65,7 +66,8 @@ void vfs_failed_lookup_note(struct zc_vfs *v, struct vfs_lookup_key key, unsigne
     *f = (struct failed_lookup){.until_ns = zc_now_ns() + FAILED_KEEP_NS,
                                 .dir = key.d->id,
                                 .thread = key.thread,
-                                .successes = successes};
+                                .successes = successes,
+                                .refusals = successes ? successes - 1 : 0};
     memcpy(f->name, key.name, size);
     pthread_mutex_lock(&v->failed_lookups.lock);
     zc_list_push_back(&v->failed_lookups.list, &f->link);
@@ -90,7 +92,8 @@ int zc_vfs_check_fallback(struct zc_vfs *v, uint64_t node, pid_t thread, bool tr
     pthread_mutex_lock(&v->failed_lookups.lock);
     struct failed_lookup *f = failed_find(v, key);
     bool refuses = f && truncates;
-    if (f && !truncates) /* the program has found the file */
+    /* Without a truncation, the program has found the file. */
+    if (f && (!truncates || ++f->refusals >= FAILED_FALLBACKS))
         failed_remove(v, f);
     pthread_mutex_unlock(&v->failed_lookups.lock);
     if (refuses)

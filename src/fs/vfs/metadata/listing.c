@@ -281,7 +281,8 @@ static void listing_waiters(struct listing *l, const char *last, struct zc_list 
                             : w->first && d->partial_order;
         if (came && w->name && !d->src->cfg.be->traits.directories)
             came = !vfs_order_may_hide(d, index, last);
-        if (came || (w->name && l->come > (w->brief ? VFS_LOOKUP_LISTS_DIR : VFS_BIG_DIR))) {
+        uint32_t most = w->brief ? VFS_LOOKUP_LISTS_DIR : VFS_BIG_DIR;
+        if (came || (w->name && !w->patient && l->come > most)) {
             zc_list_del(&w->link);
             zc_list_push_back(came ? ready : alone, &w->link);
         }

@@ -30,6 +30,7 @@ struct vfs_wait {
     bool for_mtime;   /* the waiter needs only the directory's time; see remote_renames.c */
     bool background;  /* the waiter is warming or prefetch, and not an application */
     bool brief;       /* query the name alone if the directory exceeds VFS_LOOKUP_LISTS_DIR */
+    bool patient;     /* never query the name alone, because the store has refused that */
     int64_t since_ns; /* only a listing that was requested after this time serves; 0: any does */
     /* A cached listing must have begun after this contradiction (contradiction.h). One that is in
      * progress may be older, so the waiter checks that afterwards. */
@@ -92,6 +93,9 @@ struct vfs_order *vfs_order_new(void);
 void vfs_order_unref(struct vfs_order *o); /* o may be NULL */
 /* Returns a reference to the order of all current entries, or NULL without memory. */
 struct vfs_order *vfs_order_all(struct vfs_dir *d);
+/* Returns a new order with the names of a finished listing and those that only the table has, or NULL
+ * without memory. */
+struct vfs_order *vfs_order_extend(struct vfs_dir *d, const struct vfs_order *listed);
 /* Appends an entry that the current listing has returned to d->partial_order. 0 or -ENOMEM. */
 int vfs_order_append(struct vfs_dir *d, uint32_t place);
 /* Removes a file from d->partial_order again, because a directory of the same name hides it. */

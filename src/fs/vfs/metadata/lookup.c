@@ -72,6 +72,7 @@ struct lookup {
     int64_t began_ns;
     struct zc_timed_wait any_name, known_file; /* see zc_waits.close_to_open */
     bool listed;                               /* it has awaited a listing */
+    bool listed_all;                           /* that listing was not given up for its size */
     bool link; /* the plain name is missing; now querying the name with the link suffix */
     zc_vfs_lookup_fn *fn;
     void *user;
@@ -287,8 +288,8 @@ static void lookup_stat_done(struct zc_req *req, int err)
     /* A listing finds a link of that name, and also the lock of a rename that is replacing d. It needs
      * neither the permission nor the key to read the file. */
     bool refused = err == -EACCES || (lookup_is_outage(err) && !zc_error_is_retryable(err));
-    bool lists = l->mode == LOOKUP_CURRENT && !l->listed &&
-                 (refused || (err == LOOKUP_LINK && lookup_prefers_listing(d)));
+    bool finds_link = !l->listed && err == LOOKUP_LINK && lookup_prefers_listing(d);
+    bool lists = l->mode == LOOKUP_CURRENT && (refused ? !l->listed_all : finds_link);
     vfs_query_end(d, &l->query);
     vfs_dir_check_invariants(l->v, d);
     pthread_mutex_unlock(&d->lock);
@@ -299,6 +300,7 @@ static void lookup_stat_done(struct zc_req *req, int err)
     if (lists) {
         l->wait.since_ns = zc_now_ns();
         l->wait.brief = !refused;
+        l->wait.patient = refused;
         vfs_list(l->v, d, &l->wait);
         return;
     }
@@ -353,6 +355,7 @@ static void lookup_listed(struct vfs_wait *w, int err)
     struct lookup *l = zc_container_of(w, struct lookup, wait);
     struct zc_node node = {0};
     l->listed = true;
+    l->listed_all = err != VFS_QUERY_SINGLE;
     if (err == 0) {
         pthread_mutex_lock(&l->d->lock);
         bool has_name = vfs_dir_find_shown(l->d, l->name) != UINT32_MAX;

@@ -75,7 +75,7 @@ void zc_vfs_closedir(struct zc_dirh *dh)
 }
 
 /* The store's pages lack the names of this mount's unfinished work, so readdir then waits for the end
- * of the listing, and takes the order of the table. Returns 0, -EAGAIN or -ENOMEM. */
+ * of the listing, and adds them from the table. Returns 0, -EAGAIN or -ENOMEM. */
 static int dirh_add_own(struct zc_dirh *dh)
 {
     zc_assert_locked(&dh->d->lock);
@@ -83,7 +83,7 @@ static int dirh_add_own(struct zc_dirh *dh)
         return 0;
     if (dh->order->growing)
         return -EAGAIN;
-    struct vfs_order *o = vfs_order_all(dh->d);
+    struct vfs_order *o = vfs_order_extend(dh->d, dh->order);
     if (!o)
         return -ENOMEM;
     vfs_order_unref(dh->order);

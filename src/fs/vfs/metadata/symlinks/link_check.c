@@ -174,18 +174,16 @@ static bool check_repeats(struct link_check *c)
     return true;
 }
 
-/* The kernel gets the resolved target, so a later change of a local link cannot lead it elsewhere. */
+/* The kernel gets the stored target, because applications compare it with their own paths. Writers of
+ * the store cannot change the local links. */
 static void *check_resolve_locally(void *user)
 {
     struct link_check *c = user;
     zc_autofree char *target = local_links_resolve(&c->bounds, c->thread, c->target), *path = NULL;
-    if (!target || strlen(target) > VFS_LINK_TARGET_MAX ||
-        link_target_locate(&c->bounds, c->dir, target, &path) < 0) {
+    if (!target || link_target_locate(&c->bounds, c->dir, target, &path) < 0) {
         check_refuse(c);
         return NULL;
     }
-    free(c->target);
-    c->target = zc_steal_ptr(&target);
     c->rewrites = link_target_climbs(path);
     link_walk(c->src, &c->bounds, path, check_walked, c);
     return NULL;

@@ -7,8 +7,10 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #define LOCAL_LINKS_MAX 40 /* as in Linux */
@@ -18,6 +20,14 @@ static void path_drop_last(char *path)
     char *slash = strrchr(path, '/');
     if (slash)
         *slash = '\0';
+}
+
+/* Returns false for a link such as /proc/self, which leads the daemon elsewhere than the caller. */
+static bool link_is_plain(char *path)
+{
+    struct statfs parent;
+    path_drop_last(path);
+    return statfs(path, &parent) == 0 && parent.f_type != PROC_SUPER_MAGIC;
 }
 
 char *local_links_resolve(const struct link_bounds *bounds, pid_t thread, const char *target)
@@ -43,7 +53,7 @@ char *local_links_resolve(const struct link_bounds *bounds, pid_t thread, const 
         ssize_t size = path ? readlink(path, link, sizeof(link)) : -1;
         if (size < 0 && errno == EINVAL)
             continue;
-        char *next = size > 0 && ++links <= LOCAL_LINKS_MAX
+        char *next = size > 0 && ++links <= LOCAL_LINKS_MAX && link_is_plain(path)
                          ? zc_text_format("%.*s%s", (int)size, link, rest)
                          : NULL;
         if (!next)
