@@ -101,7 +101,7 @@ configure() {
         mode=(--wipe)
         [ "$(cat "$dir/toolchain" 2>/dev/null)" != "$toolchain" ] || mode=(--reconfigure)
     fi
-    meson setup "${mode[@]}" "$dir" "$root" -Dc_std=gnu23 "$@" && echo "$toolchain" >"$dir/toolchain"
+    meson setup "${mode[@]}" "$dir" "$root" -Dc_std=gnu23,none "$@" && echo "$toolchain" >"$dir/toolchain"
 }
 
 # find_python VERSION: prints the path of that Python. If it is not in PATH, it is installed from conda-forge.

@@ -70,14 +70,19 @@ empty_system() { # SUITE DIR
     die "there is no $1 on this machine's mirrors"
 }
 
-new_system() { # SUITE: copies the pristine system, sets it up for this machine's mirror, and prints its path
-    local empty=$cache/distros/$1 dir
+new_system() { # SUITE: copies the pristine system, gives it this machine's mirrors and micromamba, and prints its path
+    local empty=$cache/distros/$1 dir conda file
+    conda=$(command -v micromamba) || die "a new system gets its compiler through micromamba: put that in PATH"
     empty_system "$1" "$empty" >&2
     dir=$(mktemp -d "$cache/distros/try.XXXXXX")
     cp -a --reflink=auto "$empty/." "$dir"
     [ -e "$dir/dev/fuse" ] || mknod -m 666 "$dir/dev/fuse" c 10 229
     cp /etc/resolv.conf "$dir/etc/resolv.conf"
     apt-config dump | grep -E '^Acquire::(Check|http|https|Retries)' >"$dir/etc/apt/apt.conf.d/90machine" || true
+    for file in /etc/pip.conf /usr/local/share/ca-certificates; do
+        [ ! -e $file ] || cp -rT $file "$dir$file"
+    done
+    cp "$conda" "$dir/usr/local/bin/micromamba"
     echo "$dir"
 }
 
@@ -100,10 +105,12 @@ new_image() { # SUITE NAME: builds the latest commit's image on a minimal Debian
     command -v podman runc >/dev/null || apt-get install -qq -y --no-install-recommends podman runc >/dev/null
     say "$1: image"
     dir=$(new_system "$1")
+    mv "$dir/usr/local/bin/micromamba" "$dir/bin" # as in micromamba's own image
     tar -C "$dir" --one-file-system -c . | podman_here import --quiet - "$2-base" >/dev/null
     rm -rf --one-file-system "$dir"
     git clone --quiet --no-local "$root" "$here/clone"
     podman_here build --network host "${limits[@]}" --build-arg "BASE=localhost/$2-base" -t "$2" \
+        --build-arg "MICROMAMBA=localhost/$2-base" \
         -f "$here/clone/deploy/container/Containerfile" "$here/clone" >"$here/log" 2>&1 || {
         tail -n 40 "$here/log"
         die "the image cannot be built"

@@ -27,7 +27,7 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2 # for the releases of Python that Debian 12 lacks
+      - uses: mamba-org/setup-micromamba@v2 # for the releases of GCC and Python that Debian 12 lacks
         with:
           init-shell: none
       - run: scripts/test nightly

@@ -36,8 +36,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2 # for the releases of Python that Debian 12 lacks
-        if: matrix.name == 'linters'
+      - uses: mamba-org/setup-micromamba@v2 # for the releases of GCC and Python that Debian 12 lacks
         with:
           init-shell: none
       - run: ${{ matrix.command }}

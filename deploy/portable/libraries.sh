@@ -9,7 +9,6 @@
 # false), which allows an older source where the mirror lacks the newest.
 
 : "${arch:?}" "${work:?}" "${point_release:?}"
-toolchain=$work/toolchain-$arch
 target=$arch-conda-linux-gnu
 prefix=$work/libraries-$arch
 sources=$work/sources
@@ -26,17 +25,19 @@ debian_release_of() { # PACKAGE
 }
 
 case $arch in
-x86_64) conda_platform=linux-64 debian_arch=amd64 ;;
-aarch64) conda_platform=linux-aarch64 debian_arch=arm64 ;;
+x86_64) conda_platform=linux-64 debian_arch=amd64 gcc=16.2 ;;
+aarch64) conda_platform=linux-aarch64 debian_arch=arm64 gcc=15.2 ;; # conda-forge has no newer cross compiler
 esac
+toolchain=$work/toolchain-$arch
 
 install_toolchain() {
-    [ ! -x "$toolchain/bin/$target-gcc" ] || return 0
+    [[ $("$toolchain/bin/$target-gcc" -dumpfullversion 2>/dev/null) != "$gcc".* ]] || return 0
     command -v micromamba >/dev/null ||
         die "micromamba is missing: it installs the compiler. See https://mamba.readthedocs.io for how to get it"
     say "installing the compiler for $arch"
+    rm -rf "$toolchain"
     micromamba create --yes --quiet --prefix "$toolchain" --override-channels --channel conda-forge \
-        "gcc_impl_$conda_platform=14.3" "sysroot_$conda_platform=2.28"
+        "gcc_impl_$conda_platform=$gcc" "sysroot_$conda_platform=2.28"
 }
 
 # debian_apt RELEASE ARGUMENT...: apt-get for that release of Debian and the target architecture. It takes the mirrors
@@ -221,7 +222,7 @@ build_library() { # PACKAGE
     export CC=$target-gcc AR=$target-ar RANLIB=$target-ranlib PKG_CONFIG_LIBDIR=$prefix/lib/pkgconfig PKG_CONFIG_PATH=
     export CFLAGS="-O2 -fPIC -fstack-protector-strong -D_FORTIFY_SOURCE=2 -ffunction-sections -fdata-sections"
     export CPPFLAGS=-I$prefix/include LDFLAGS=-L$prefix/lib
-    CFLAGS+=" -ffile-prefix-map=$tree=."
+    CFLAGS+=" -ffile-prefix-map=$tree=. -std=gnu17" # Debian 12's sources predate C23
     "build_$1"
     install -D -m 644 debian/copyright "$prefix/licenses/$1.copyright"
     rm -rf "$tree"

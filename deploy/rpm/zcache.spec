@@ -17,7 +17,8 @@ Suggests: krb5-libs
 License: Apache-2.0 AND LGPL-2.1-only
 Source0: %{name}-%{version}.tar.gz
 
-BuildRequires: gcc, meson >= 0.63, ninja-build, patch, pkgconf-pkg-config
+# GCC 16 and meson 1.13 must be in PATH. `scripts/setup --toolchain` installs them if the system's are older.
+BuildRequires: gcc, python3, ninja-build, patch, pkgconf-pkg-config
 BuildRequires: pkgconfig(libcurl), pkgconfig(openssl), pkgconfig(libxxhash), pkgconfig(lmdb)
 BuildRequires: pkgconfig(libmicrohttpd), pkgconfig(gnutls), pkgconfig(expat), pkgconfig(jansson)
 BuildRequires: pkgconfig(krb5-gssapi), pkgconfig(libnghttp2)

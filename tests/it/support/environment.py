@@ -41,7 +41,10 @@ def reset():
     patterns = " ".join(INHERITED.values()).split()
     kept = {name: os.environ[name] for pattern in patterns for name in fnmatch.filter(os.environ, pattern)}
     # PYTHONUSERBASE keeps the packages of `pip install --user`, which may include pytest.
-    fixed = {"HOME": str(make_home()), "PYTHONUSERBASE": site.getuserbase(), "LANG": "C.UTF-8",
+    home = make_home()
+    # The compiler and meson of scripts/setup.
+    kept["PATH"] = os.pathsep.join(dict.fromkeys([f"{home.parent}/toolchain/bin", *os.get_exec_path()]))
+    fixed = {"HOME": str(home), "PYTHONUSERBASE": site.getuserbase(), "LANG": "C.UTF-8",
              "AWS_EC2_METADATA_DISABLED": "true"}
     os.environ.clear()
     os.environ.update(kept | fixed)
