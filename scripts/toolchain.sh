@@ -38,13 +38,14 @@ install_compiler() {
         "gcc_impl_$platform=$gcc_release" >&2 ||
         die "${conda##*/} could not install GCC $gcc_release: put that compiler in PATH as cc"
     # This compiler must use the system's headers and libraries in place of conda-forge's. builtin.specs leaves out the
-    # RPATH to the compiler's directory.
+    # RPATH to the compiler's directory. Its linker does not read ld.so.conf to find the libraries of libraries.
     compiler=$prefix/bin/$machine-conda-linux-gnu-gcc multiarch=$machine-linux-gnu
+    printf '*link:\n+ -rpath-link %s\n' "/usr/lib/$multiarch:/lib/$multiarch:/usr/local/lib" >"$prefix/system.specs"
     mkdir -p "$toolchain_bin"
     install /dev/stdin "$toolchain_bin/gcc" <<END
 #!/bin/bash
-exec $(printf %q "$compiler") --sysroot=/ -specs=builtin.specs -idirafter /usr/include/$multiarch \\
-    -B/usr/lib/$multiarch "\$@"
+exec ${compiler@Q} --sysroot=/ -specs=builtin.specs -specs=${prefix@Q}/system.specs \\
+    -idirafter /usr/include/$multiarch -B/usr/lib/$multiarch "\$@"
 END
     ln -sf gcc "$toolchain_bin/cc"
     hash -r
