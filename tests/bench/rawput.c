@@ -246,7 +246,7 @@ static void read_keys(struct work *w, const char *file)
         die(file, strerror(errno));
     while (fgets(line, sizeof(line), f)) {
         line[strcspn(line, "\n")] = '\0';
-        w->keys = realloc(w->keys, (w->count + 1) * sizeof(*w->keys));
+        w->keys = reallocarray(w->keys, w->count + 1, sizeof(*w->keys));
         if (!w->keys || !(w->keys[w->count++] = strdup(line)))
             die("memory", strerror(ENOMEM));
     }

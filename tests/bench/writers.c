@@ -108,7 +108,7 @@ static void read_keys(struct small *s, const char *file)
         die(file);
     while (fgets(line, sizeof(line), f)) {
         line[strcspn(line, "\n")] = '\0';
-        s->keys = realloc(s->keys, (s->count + 1) * sizeof(*s->keys));
+        s->keys = reallocarray(s->keys, s->count + 1, sizeof(*s->keys));
         if (!s->keys || !(s->keys[s->count++] = strdup(line)))
             die("memory");
     }

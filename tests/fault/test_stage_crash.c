@@ -266,7 +266,7 @@ static void try_all(struct st_world *w, const char *path)
         return;
     for (unsigned i = 0; i < 4; i++) {
         if (i == 3)
-            zc_staged_resize(f, 1000);
+            (void)zc_staged_resize(f, 1000); /* it may meet the injected failure */
         else
             try_write(f, i * ST_PART, ST_PART);
         bool good = st_commit(f, i % 2 ? ZC_COMMIT_NOW : ZC_COMMIT_SYNC) == 0;

@@ -16,7 +16,7 @@ static void apply_lines(struct loss_table *t, const char *p, size_t size, bool a
         if (add_sums)
             zc_buf_addf(&line, "%08x ", (unsigned)zc_digest_of(0, p, n).lo);
         if (zc_buf_add(&line, p, n) == 0 && line.p)
-            loss_format_apply_line(t, line.p, line.len);
+            (void)loss_format_apply_line(t, line.p, line.len); /* most lines are invalid */
         p = feed ? feed + 1 : end;
     }
 }
@@ -35,8 +35,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     size = ZC_MIN(size, (size_t)RECORD_MAX / 4); /* so that the encoded lines fit */
     apply_lines(&table, (const char *)data, size, false);
     apply_lines(&table, (const char *)data, size, true);
-    loss_table_inherit(&table);
-    if (table.n == 0)
+    if (loss_table_inherit(&table) < 0 || table.n == 0)
         return 0;
     encode(&table, &text);
     apply_lines(&again, text.p, text.len, false);

@@ -23,7 +23,7 @@ ssize_t sendmsg(int fd, const struct msghdr *msg, int flags)
         atomic_fetch_add(&calls, 1) == 0) {
         snprintf(pid, sizeof(pid), "%d", (int)getpid());
         setenv("AT_WORD_PID", pid, 1);
-        if (system(command) < 0)
+        if (system(command) < 0) /* NOLINT(bugprone-command-processor): the test's script */
             abort();
     }
     return next(fd, msg, flags);

@@ -99,7 +99,8 @@ void disk_sync(int fd)
     if (S_ISDIR(st.st_mode)) {
         for (size_t i = 0; i < durable_count; i++)
             durable[i].linked = false;
-        stagedir_each(fd, sync_entry, &fd);
+        if (stagedir_each(fd, sync_entry, &fd) < 0)
+            fatal("the staging directory can be listed");
         return;
     }
     snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);

@@ -400,7 +400,7 @@ void machine_restart(void)
 {
     daemon_stop();
     daemon_start(crash_image, NULL);
-    stagedir_each(machine.stage->dirfd, check_recovered, NULL);
+    (void)stagedir_each(machine.stage->dirfd, check_recovered, NULL); /* it may not exist */
     alarms_compare();
 }
 

@@ -100,7 +100,7 @@ static int drop_staged(void *user, const struct zc_staged_info *info)
 {
     trace("    still staged: %s: %s", info->path, info->error);
     ++*(unsigned *)user;
-    zc_stage_drop(machine.stage, info->id);
+    (void)zc_stage_drop(machine.stage, info->id); /* it has been counted */
     return 0;
 }
 

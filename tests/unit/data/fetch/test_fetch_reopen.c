@@ -238,7 +238,7 @@ static void test_a_huge_object_costs_what_is_read(void **state)
         ft_serve_all(&w);
         assert_true(x.done == 1 && x.err == 0 && ft_good(o[i], size / 3, 10));
     }
-    rewind(f);
+    assert_int_equal(fseek(f, 0, SEEK_SET), 0);
     assert_int_equal(fscanf(f, "%*u %lu", &after), 1);
     fclose(f);
     assert_true(after < before + 16 * ZC_MIB / (unsigned long)sysconf(_SC_PAGESIZE));
