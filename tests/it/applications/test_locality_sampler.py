@@ -14,7 +14,6 @@ from support import training
 from support.loopback import Nodes
 from support.paths import ROOT, python_of
 from support.ranks import environment, run_ranks
-from support.releases import WITHOUT_LOCATE, release_binary
 from support.seeds import seeds_or
 
 SIZE = 1000
@@ -144,24 +143,22 @@ def test_two_ranks_per_node_read_their_own_cache(zc, store):
 
 
 @pytest.mark.needs("root")
-def test_ranks_with_different_knowledge_agree(zc, store, monkeypatch):
-    """One rank has a current daemon, one an older daemon, one no control socket, and one a program that hangs. The
-    cluster's fourth node has no rank."""
-    a, pod, unused = start_cluster(zc, store, 3)
-    with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(WITHOUT_LOCATE))
-        old = start_node(zc, store, 4)
-    Nodes.meet(a, pod, unused, old)
+def test_ranks_with_different_knowledge_agree(zc, store):
+    """One rank has a daemon that answers, one a command that fails, one no control socket, and one a program that
+    hangs. The cluster's fourth node has no rank."""
+    a, pod, _, other = start_cluster(zc, store, 4)
+    failing = script(zc, "failing", "echo zcache: broken >&2; exit 1")
     hanging = script(zc, "hanging", "exec sleep 3600")
     contained = script(zc, "contained",
                        """exec unshare --mount sh -c 'mount -t tmpfs none /run && zcache "$@"' - "$@" """)
-    results = job(zc, "plain,steps", [a, old, [pod, "HOST=pod", f"COMMAND={contained}"],
+    results = job(zc, "plain,steps", [a, [other, "HOST=other", f"COMMAND={failing}"],
+                                      [pod, "HOST=pod", f"COMMAND={contained}"],
                                       [a, f"COMMAND={hanging}", "TIMEOUT=1"]])
     assert global_batches(results[0]["steps"]["steps"]) == global_batches(results[0]["plain"])
     [warning], *others = (result["steps"]["warnings"] for result in results)
     answers = json.loads(zc.ok("locate", "--json", *map(a.join, NAMES[:96])).stdout)["files"]
-    owned = sum(file["node"] in ("n1", "n4") for file in answers)
-    assert f"for {384 - owned} of 384 samples" in warning and "On rank 1:" in warning and "zcache upgrade" in warning
+    owned = sum(file["node"] == "n1" for file in answers)
+    assert f"for {384 - owned} of 384 samples" in warning and "On rank 1:" in warning and "broken" in warning
     assert others == [[]] * 3
 
 

@@ -15,7 +15,7 @@ from servers.filterproxy import FilterProxy, Rejection
 from support.differential.history import FAILED, History, observe
 from support.filtered_bucket import Bucket
 from support.gateway import Gateway
-from support.releases import RELEASE_0_9, RELEASE_0_10, release_binary
+from support.releases import PREVIOUS, RELEASE_0_10, release_binary
 from support.upgrade import upgrade
 
 
@@ -270,7 +270,7 @@ def test_a_crash_outdates_the_listings_of_a_writable_source(zc, bucket, options)
     assert node.faults() == [] and (FAILED in node.seen.values()) == bool(options)
 
 
-@pytest.mark.parametrize("release", [None, RELEASE_0_9])
+@pytest.mark.parametrize("release", [None, PREVIOUS])
 def test_a_change_outdates_a_listing_across_an_upgrade(zc, bucket, release):
     binary = zc.binary
     zc.binary = release_binary(release) if release else binary

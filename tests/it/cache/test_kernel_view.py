@@ -25,13 +25,13 @@ from support.idle_clock import let_timers_run
 from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.kubelet import Node, field
 from support.loop_disk import loop_disk  # noqa: F401
-from support.releases import release_binary
+from support.releases import PREVIOUS, release_binary
 from support.seeds import seed_or
 from support.upgrade import fill, gone, readers, upgrade
 from support.view import SOAK, await_view, daemon_opens, linked, volume
 from support.zcache import mounts_below, wait_for
 
-# The gate omits these tests, because the view is opt-in and they build old releases.
+# The gate omits these tests, because the view is opt-in.
 pytestmark = [pytest.mark.nightly, pytest.mark.needs("fuse", "root")]
 
 FILES = {f"set/{split}/c{i % 2}/{i}": 5000 + i for split in ("train", "test") for i in range(10)}
@@ -82,7 +82,7 @@ def test_a_hub_source_gets_the_view_without_frozen(zc, hub, option, at):
     m = zc.mount(f"/{at}=hf://org/model", "--kernel-view", option, server=hub)
     await_view(m, m.join(at), content)
     if not at:
-        zc.ok("upgrade", "--program", release_binary("2b46af5d"), m)
+        zc.ok("upgrade", "--program", release_binary(PREVIOUS), m)
         m.pid = m.status()["pid"]
         assert m.status()["kernel_view"] == "on"
 
@@ -485,13 +485,12 @@ def test_layers_lose_their_files_but_stay_until_their_last_user_leaves(zc, work,
     assert not list(Path(m.cache).glob("*/zcache-view*"))
 
 
-def test_the_layers_of_a_killed_earlier_release_are_not_deleted(zc, work):
-    earlier = copy.copy(zc)
-    earlier.binary = release_binary("2b46af5d")
-    m, data = mount(earlier, "whole", fill(work, FILES)[0])
-    m.zc = zc
+def test_layers_without_a_guard_are_not_deleted(zc, work):
+    """A killed daemon of a release before 0.5.0 has left such layers."""
+    m, data = mount(zc, "whole", fill(work, FILES)[0])
     with volume(work, data) as top:
         m.kill()
+        os.unlink(m.view() + ".guard")
         assert remount(m, keep=True).umount().returncode == 0
         with pytest.raises(OSError, match="not connected"):
             os.listdir(top)
@@ -623,12 +622,12 @@ def test_a_keeper_in_a_user_namespace_has_precedence_over_an_automatic_view(zc, 
 
 @layouts
 @pytest.mark.parametrize("stop", [None, end, kill], ids=["upgrade", "restart", "crash"])
-def test_a_default_view_of_the_previous_release_survives_a_takeover(zc, work, keeper, layout, stop):
-    del zc.daemon_env["ZCACHE_KERNEL_VIEW"]
+def test_a_view_of_the_previous_release_survives_a_takeover(zc, work, keeper, layout, stop):
     keeper()
     url, content = fill(work, FILES)
     earlier = copy.copy(zc)
-    earlier.binary = release_binary("2b46af5d")
+    earlier.binary, earlier.daemon_env = release_binary(PREVIOUS), dict(zc.daemon_env)
+    del zc.daemon_env["ZCACHE_KERNEL_VIEW"]
     m, data = mount(earlier, layout, url)
     m.zc = zc
     with volume(work, data) as top, contextlib.chdir(data / "set"):
@@ -642,47 +641,18 @@ def test_a_default_view_of_the_previous_release_survives_a_takeover(zc, work, ke
         await_view(m, top, content)
 
 
-@pytest.mark.parametrize("change", ["upgrade", "rollback", "restart"])
-def test_a_takeover_adds_no_view_and_keeps_working_directories(zc, work, keeper, change):
+def test_a_takeover_adds_no_view_and_keeps_working_directories(zc, work, keeper):
     url, content = fill(work, FILES)
     first = copy.copy(zc)
-    if change == "upgrade":  # This release mounts its view only when the data is cached.
-        first.binary = release_binary("96df7a11")
-    else:
-        first.daemon_env = {}
+    first.daemon_env = {}
     keeper()
     m, data = mount(first, "whole", url)
     m.zc = zc
     with contextlib.chdir(data / "set"):
-        if change == "restart":
-            end(m)
-            m = remount(m)
-        else:
-            zc.ok("upgrade", "--program", release_binary("2b46af5d") if change == "rollback" else zc.binary, m)
-            gone(m.pid)
-            m.pid = m.status()["pid"]
+        end(m)
+        m = remount(m)
         assert (Path.cwd(), file_system_type(data)) == (data / "set", "fuse.zcache")
         assert daemon_opens(m, data, content) == len(content)
-
-
-def test_the_late_view_of_an_earlier_release_survives_an_upgrade_and_a_rollback(zc, work):
-    url, content = fill(work, FILES)
-    earlier = copy.copy(zc)
-    earlier.binary = release_binary("96df7a11")
-    m, data = mount(earlier, "whole", url)
-    m.zc = zc
-    m.warm()
-    wait_for(lambda: m.status()["kernel_view"] == "on")
-    upgrade(m)
-    await_view(m, data, content)
-    wait_for(lambda: linked(m) == len(content))
-    zc.ok("free", data / "set/test")
-    assert linked(m) == len(content) // 2
-    with readers(m, content):
-        zc.ok("upgrade", "--program", earlier.binary, m)
-    gone(m.pid)
-    m.pid = m.status()["pid"]
-    assert m.status()["kernel_view"] == "on" and m.umount().returncode == 0
 
 
 # ------------------------------------------------------------------ soak

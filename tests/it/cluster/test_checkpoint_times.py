@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from servers.filterproxy import Rejection
 from support.loopback import Nodes
-from support.releases import release_binary
+from support.releases import PREVIOUS, release_binary
 from support.upgrade import upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import wait_for
@@ -249,27 +249,11 @@ def test_a_deferred_deletion_has_the_time_of_its_call(zc, bucket):
 
 
 @pytest.mark.full
-def test_the_new_files_of_release_0_6_0_keep_their_run_the_newest(zc, bucket, monkeypatch):
-    """Such a writer does not say whether a name is new."""
-    bucket.write({"run/long/f": b"1", "run/short/f": b"2"})
-    with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary("6103374a"))
-        writer = Nodes(zc).start(1, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
-    reader = Nodes(zc).start(2, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
-    Nodes.meet(writer, reader)
-    shell(reader, "ls -l run")
-    shell(writer, "cd run; for i in $(seq 300); do echo $i >long/$i; done; rm short/f; sleep 1.1; echo >long/last")
-    assert newest(reader.join("run")) == "long"
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("release", ["f0487b21", "6103374a"])
 @pytest.mark.parametrize("old", ["writer", "reader"])
-def test_a_cluster_with_an_earlier_release_keeps_the_order(zc, bucket, monkeypatch, old, release):
-    """Such a reader ignores a refused deletion, and the uploads of such a writer have their files' times."""
+def test_a_cluster_with_the_previous_release_keeps_the_order(zc, bucket, monkeypatch, old):
     bucket.write({"run/old/model": b"1", "run/last/f": b"2"})
     with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(release))
+        patch.setattr(zc, "binary", release_binary(PREVIOUS))
         first = Nodes(zc).start(1, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
     second = Nodes(zc).start(2, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
     Nodes.meet(first, second)

@@ -12,7 +12,6 @@ from support.data import files_below
 from support.hub import PAGED, PAGED_FILES, PAGES, add_paged, contents, hub_error, rate_limit
 from support.idle_clock import no_timer_of
 from support.loopback import Nodes
-from support.releases import release_binary
 from support.zcache import wait_for
 
 pytestmark = pytest.mark.usefixtures("idle_clock")
@@ -103,29 +102,21 @@ def test_a_partial_listing_with_other_page_tokens_is_replaced_by_a_complete_one(
     assert hub.pages == []
 
 
-@pytest.mark.parametrize("other", ["sharing off", "2b46af5d"])
-def test_a_node_lists_by_itself_beside_one_that_does_not_share(zc, hub, monkeypatch, other):
+def test_a_node_lists_by_itself_beside_one_that_does_not_share(zc, hub):
     add_paged(hub)
     cluster = Nodes(zc)
-    with monkeypatch.context() as patch:
-        if other != "sharing off":
-            patch.setattr(zc, "binary", release_binary(other))
-        first = cluster.start(1, PAGED, *["--share-listings", "off"] * (other == "sharing off"), server=hub)
+    first = cluster.start(1, PAGED, "--share-listings", "off", server=hub)
     second = cluster.start(2, PAGED, "--wait-nodes", "2", server=hub)
     assert sorted(files_below(second.path)) == sorted(files_below(first.path)) and len(hub.pages) == 2 * PAGES
 
 
-@pytest.mark.parametrize("other", ["another login", "2b46af5d"])
-def test_a_joining_node_that_is_still_listing_delays_no_read_of_another(zc, hub, monkeypatch, other):
+def test_a_joining_node_that_is_still_listing_delays_no_read_of_another(zc, hub):
     files = {name + ".bin": data for name, data in PAGED_FILES.items()}
     hub.commit("org/model", files)
     hub.page_size = 2
     hub.tokens.add("secret")
     cluster, arguments = Nodes(zc), ("hf://org/model", "--prefetch", "off", "--drain-time", "0")
-    with monkeypatch.context() as patch:
-        if other != "another login":
-            patch.setattr(zc, "binary", release_binary(other))
-        first = cluster.start(1, *arguments, server=hub, env={"HF_TOKEN": "secret"} if other == "another login" else {})
+    first = cluster.start(1, *arguments, server=hub, env={"HF_TOKEN": "secret"})
     hub.filter = lambda request: request.page == 5 and rate_limit(0)
     with ThreadPoolExecutor(1) as pool:
         second = pool.submit(cluster.start, 2, *arguments, "--wait-nodes", "2", server=hub)

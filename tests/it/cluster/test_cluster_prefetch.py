@@ -282,7 +282,7 @@ def test_a_source_can_be_removed_while_its_tallies_wait_for_a_paused_node(site, 
     assert reader.read("other/file") == b"data" and reader.umount().returncode == 0
 
 
-def test_owners_of_an_earlier_release_do_not_stop_prefetch(site, zc, monkeypatch):
+def test_owners_of_the_previous_release_do_not_stop_prefetch(site, zc, monkeypatch):
     keys = fill(site, data_set(1600, 400))
     with monkeypatch.context() as patch:
         patch.setattr(zc, "binary", release_binary(PREVIOUS))

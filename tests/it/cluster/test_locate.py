@@ -8,7 +8,6 @@ import subprocess
 import pytest
 from servers.oddstore import OddStore, Pattern
 from support.loopback import Nodes, owner
-from support.releases import WITHOUT_LOCATE, release_binary
 from support.users import AS_USER, open_place  # noqa: F401
 from support.webhdfs import HdfsGateway
 from support.zcache import settle
@@ -160,16 +159,6 @@ def test_a_server_locates(zc, tmp_path):
     server = Nodes(zc).start(1, f"file://{tmp_path}", serve=True)
     Nodes.meet(server)
     assert locate(zc, server.join("file"))["files"] == [{"path": server.join("file"), **identity(server)}]
-
-
-def test_an_older_daemon_still_names_its_node(zc, tmp_path, monkeypatch):
-    (tmp_path / "file").write_bytes(b"x")
-    with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(WITHOUT_LOCATE))
-        node = Nodes(zc).start(1, f"file://{tmp_path}")
-    answer = locate(zc, node.join("file"), status=1)
-    assert answer["mounts"][0]["id"] == identity(node)["id"]
-    assert "run 'zcache upgrade'" in answer["files"][0]["error"]
 
 
 @pytest.mark.parametrize("operation", ["GETFILEBLOCKLOCATIONS", "GET_BLOCK_LOCATIONS"])

@@ -22,7 +22,7 @@ from support.guides import Guide, run_commands
 from support.keeper import keeper  # noqa: F401
 from support.loopback import Nodes
 from support.paths import ROOT
-from support.releases import PREVIOUS, RELEASE_0_8, release_binary
+from support.releases import PREVIOUS, release_binary
 from support.users import AS_USER, USER, open_place  # noqa: F401
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import alive, mounts_below, wait_for
@@ -665,10 +665,9 @@ def test_an_upgrade_keeps_the_protection_and_the_counters(zc, start, bucket):
 
 @pytest.mark.parametrize(("ending", "expected"), [("success", 0), ("failure", 3), ("refusal", UNSENT)])
 @pytest.mark.parametrize("builds", ["old-new", "old-new-old", "new-old", "new-old-new"])
-@pytest.mark.parametrize("release", [pytest.param(RELEASE_0_8, marks=pytest.mark.full), PREVIOUS])
-def test_a_jobs_mount_changes_between_a_release_and_this_build(zc, start, bucket, release, builds, ending, expected):
+def test_a_jobs_mount_changes_between_a_release_and_this_build(zc, start, bucket, builds, ending, expected):
     """The first build remains the supervisor of the daemons of the others."""
-    binaries = [{"old": release_binary(release), "new": zc.binary}[build] for build in builds.split("-")]
+    binaries = [{"old": release_binary(PREVIOUS), "new": zc.binary}[build] for build in builds.split("-")]
     supervisor = copy.copy(zc)
     supervisor.binary = binaries[0]
     job = start(zc=supervisor, logs=False).ready()
@@ -694,12 +693,6 @@ def test_a_jobs_mount_changes_between_a_release_and_this_build(zc, start, bucket
     assert stored(bucket, "log") == b"012"[:len(binaries)]
     for name in "last.tmp", *(f"{step}.pt" for step in range(len(binaries))):
         assert stored(bucket, name) == CHECKPOINT, name
-
-
-def test_a_release_without_run_cannot_take_the_mount_over(zc, start):
-    job = start().ready()
-    zc.fails("upgrade", "--program", release_binary("6f89fe6b"), job.point, words="--supervisor")
-    assert (job.do("save()"), job.finish()) == (MIB, 0)
 
 
 @pytest.mark.needs("root")

@@ -20,12 +20,10 @@ from servers.writestore import WriteStore
 from support.data import make_bytes
 from support.loop_disk import loop_disk  # noqa: F401
 from support.loopback import Nodes
-from support.releases import release_binary
 from support.terminal import ENTER, ENV, LEAVE, Terminal, plain
 from support.zcache import wait_for
 
 MIB = 1 << 20
-WITHOUT_SCREENS = "6f89fe6b"  # 0.7.0, whose status lacks the failed uploads of each source
 JOB = ["--frozen=/data", "--writable=/out", "/data=s3://bucket/images", "/out=s3://bucket/runs"]
 
 
@@ -305,18 +303,3 @@ def test_the_environment_selects_colors_and_characters(zc, store, command):
     assert plain(usual) != usual and plain(colorless) == colorless
     assert ascii_only.isascii() and not usual.isascii()
     assert "\x1b" not in dumb + zc.ok(*command, server).stdout + show(zc, *command, "--json", server)
-
-
-@pytest.mark.nightly
-def test_the_screens_show_a_daemon_of_an_earlier_release(zc, store, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(WITHOUT_SCREENS))
-        m = zc.mount(JOB, server=store)
-    refuse_uploads(store)
-    fail_to_save(m, "out/model.pt")
-    assert re.search(r"/out \S+ writable 0 B \d+ \w+ refused /data \S+ frozen 0 B healthy", brief(zc, m))
-    with start(zc, "top", "-i200ms", m) as top:
-        top.expect("unsent +1 file,")
-        m.read("data/0")
-        top.expect("from store .*▇")
-    zc.ok("staged", "drop", m, staged_id(zc, m))

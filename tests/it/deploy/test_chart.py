@@ -12,7 +12,7 @@ import yaml
 from servers import s3
 from support.guides import Guide, code_blocks
 from support.paths import ROOT
-from support.releases import RELEASE_0_8, RELEASE_0_9, release_files
+from support.releases import PREVIOUS, release_files
 
 pytestmark = pytest.mark.full
 CHART = ROOT + "/deploy/helm"
@@ -163,10 +163,9 @@ def test_the_schema_has_every_value():
     check(*(yaml.safe_load(Path(CHART, name).read_text("utf-8")) for name in ("values.yaml", "values.schema.json")))
 
 
-@pytest.mark.parametrize("release", [RELEASE_0_8, RELEASE_0_9])
-def test_the_values_of_a_release_give_the_same_objects(tmp_path, release):
+def test_the_values_of_the_previous_release_give_the_same_objects(tmp_path):
     """With --reuse-values, Helm uses the defaults of the installed chart instead of the new ones."""
-    old = release_files(release, "deploy/helm", tmp_path)
+    old = release_files(PREVIOUS, "deploy/helm", tmp_path)
     shutil.copy(old + "/values.yaml", shutil.copytree(CHART, tmp_path / "reused"))
     lenient = """{clusterKey: a2V5, endpoints: "https://a", keeperLimit: 60, instanceMetadata: false, tolerations: null,
                   metrics: {enabled: "true", port: "9000"}, options: {chunk-size: 4096, frozen: true}, unknown: 1}"""

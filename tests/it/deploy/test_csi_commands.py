@@ -16,13 +16,11 @@ from servers.filterproxy import FilterProxy, Rejection
 from support.idle_clock import let_timers_run
 from support.kubelet import K8S, Node
 from support.pods import Container
-from support.releases import release_binary
 from support.users import AS_USER, open_place  # noqa: F401
 from support.zcache import settle, wait_for
 
 KEYS = {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
 TRAIN = {f"ours/train/{i}": b"%d" % i * 1000 for i in range(8)}
-WITHOUT_CONTROL_VOLUMES = "b04b1ebd"  # release 0.8.0
 FILES = {**TRAIN, "ours/test/private": b"private", "theirs/secret": b"secret"}
 
 
@@ -545,29 +543,18 @@ def test_operators_see_namespaces_claims_and_pods(cluster):
     assert samples("zcache_volume_pod_info")[1:] == ['"ml",volume="pvc-1",claim="runs",pod_name="train-0"} 1']
 
 
-def test_volumes_survive_a_rollback_of_the_driver_and_get_their_names_back(cluster):
-    node, current = cluster.node, cluster.node.zc.binary
-
-    def replace_driver(binary):
-        node.kill()
-        node.zc.binary = binary
-        try:
-            node.start()
-        finally:
-            node.zc.binary = current
-
-    control, first = cluster.control("first"), cluster.volume("first")
-    replace_driver(release_binary(WITHOUT_CONTROL_VOLUMES))
-    second = cluster.volume("second")
-    assert node.publish(first).read("train/0") == TRAIN["ours/train/0"]
-    node.unpublish(first)
-    node.unpublish(control)
-    replace_driver(current)
+def test_a_record_without_names_gets_them_from_the_kubelet(cluster):
+    """The driver of release 0.8.0 has written such records, and they stay as long as their pods."""
+    node, second = cluster.node, cluster.volume("second")
+    node.kill()
+    [record] = pathlib.Path(node.state, "targets").iterdir()
+    record.write_text(json.dumps({key: json.loads(record.read_bytes())[key] for key in ("target", "path")}))
+    node.start()
     assert "pod: " not in node.zc.ok("status", node.point).stdout
     node.publish(second)
     assert "1 pod: second" in node.zc.ok("status", node.point).stdout
     node.unpublish(second)
-    wait_for(node.is_clean, message="the control volume's socket stays")
+    wait_for(node.is_clean)
 
 
 @pytest.mark.parametrize("cluster", [["--kernel-view", "auto"]], indirect=True)

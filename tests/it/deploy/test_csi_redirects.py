@@ -5,16 +5,13 @@ import pytest
 from servers.filterproxy import FilterProxy
 from servers.foreign import Foreign
 from support.kubelet import Node
-from support.releases import release_binary
+from support.releases import PREVIOUS, release_binary
 from support.upgrade import upgrade
 
 SECRETS = {"AWS_ACCESS_KEY_ID": "tenant", "AWS_SECRET_ACCESS_KEY": "secret"}
-WITHOUT_REDIRECTS = "96df7a11"  # the last release that lacks --redirect-endpoints
-
 
 def test_only_listed_targets_are_followed_and_a_rollback_keeps_the_volume(zc, stores, new_bucket):
     server, reached = stores.get("versitygw"), []
-    zc.daemon_env.clear()  # the release may lack these options
     bucket = new_bucket(server, dict.fromkeys(("listed", "other", "other-later", "direct"), b"data"))
     with FilterProxy(server) as store, FilterProxy(server) as listed, FilterProxy(server) as other, \
             Node(zc, f"{store.url},{listed.url}") as node:
@@ -35,6 +32,8 @@ def test_only_listed_targets_are_followed_and_a_rollback_keeps_the_volume(zc, st
             inline.read("other-later")
         assert not reached
         assert node.publish(node.volume(attributes, SECRETS, claim="data")).read("other") == b"data"
-        zc.ok("upgrade", "--program", release_binary(WITHOUT_REDIRECTS), node.daemon)
+        zc.ok("upgrade", "--program", release_binary(PREVIOUS), node.daemon)
         node.daemon.pid = node.daemon.status()["pid"]
         assert inline.read("direct") == b"data"
+        with pytest.raises(PermissionError):
+            inline.read("other-later")

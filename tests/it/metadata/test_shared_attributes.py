@@ -14,7 +14,6 @@ import pytest
 from servers.filterproxy import FilterProxy, Rejection
 from support.data import MIB
 from support.loopback import Nodes, said
-from support.releases import release_binary
 from support.upgrade import upgrade
 from support.watched_bucket import WatchedBucket, watched_bucket  # noqa: F401
 from support.zcache import wait_for
@@ -215,21 +214,6 @@ def test_a_node_that_has_missed_many_notices_copies_the_records(zc, bucket):
     finally:
         os.kill(other.pid, signal.SIGCONT)
     wait_for(lambda: all(os.access(other.join(str(i)), os.X_OK) for i in range(100)))
-
-
-@at_once
-def test_a_node_of_a_release_without_records_shares_files_and_gets_them_by_its_upgrade(zc, bucket, monkeypatch):
-    bucket.write({"g": b"a second ETag"})
-    with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary("2b46af5d"))
-        old = start(zc, bucket, 1)
-    writer = start(zc, bucket, 2)
-    Nodes.meet(old, writer)
-    assert os.listdir(old) == ["g"]
-    install(writer, "tool")
-    assert old.read("tool") == b"tool\n"
-    upgrade(old)
-    assert old.status()["cluster"]["nodes"] == 2 and mode(old, "tool") == 0o755
 
 
 @at_once

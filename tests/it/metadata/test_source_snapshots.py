@@ -8,10 +8,8 @@ from pathlib import Path
 
 import pytest
 from servers.s3 import free_port
-from support.releases import release_binary
 
 SOURCES = ["data", "data-out", "sets/a", "sets/b"]
-WITHOUT_SOURCE_SNAPSHOTS = "6f89fe6b"
 
 pytestmark = pytest.mark.nightly
 
@@ -56,16 +54,3 @@ def test_the_snapshot_of_a_data_set_hides_no_checkpoint(zc, sources, tmp_path):
                       f"[/data-out]\nsource = file://{tmp_path}/data-out\n")
     for m in zc.mount(sources[:2], "--snapshot", names, "--writable=/data-out"), zc.mount([], "--config", config):
         assert os.listdir(m.join("data")) == ["d"] and m.read("data-out/checkpoint") == b"new"
-
-
-def test_an_old_daemon_never_saves_more_than_the_path(zc, sources, tmp_path, monkeypatch):
-    names = tmp_path / "names"
-    with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(WITHOUT_SOURCE_SNAPSHOTS))
-        m = zc.mount(sources, "--writable=/data-out")
-    zc.fails("snapshot", "save", names, m.join("data"), words="zcache upgrade")
-    assert not names.exists()
-    assert "/data-out is writable" in zc.ok("snapshot", "save", names, m).stderr
-    zc.ok("upgrade", "--program", zc.binary, m)
-    m.pid = m.status()["pid"]
-    assert json.loads(zc.ok("snapshot", "save", "--json", names, m.join("data")).stdout)["files"] == 1

@@ -2,12 +2,10 @@
 """The modes of read-only object store sources. Copies inherit them, and the kernel answers access(2) from them."""
 
 import os
-import shutil
 import stat
 import subprocess
 
 import pytest
-from support.releases import RELEASE_0_9, release_binary
 from support.users import AS_USER, USER, open_place  # noqa: F401
 
 pytestmark = pytest.mark.needs("root")
@@ -59,22 +57,3 @@ def test_copies_are_writable_unless_access_would_mislead(open_place, store, new_
     assert shell('cp -r "$0" other; chmod -R u+w other; rm -r other').returncode == 0
     if name == "several":
         assert shell('cp -r "$0" parent; rm -r parent', "models").returncode == 0
-
-
-@pytest.mark.parametrize("view", ["off", "on"])
-def test_the_cache_and_the_mount_of_an_earlier_release_stay_readable(zc, store, new_bucket, view):
-    source, options = "s3://" + new_bucket(store, MODEL), ["--frozen", "--kernel-view", view]
-    current, zc.binary = zc.binary, release_binary(RELEASE_0_9)
-    upgraded, ended = (zc.mount(source, *options, server=store, keep=True) for _ in range(2))
-    for m in upgraded, ended:
-        zc.ok("warm", m)
-        assert modes(m) == [0o555, 0o444]
-    assert ended.umount().returncode == 0
-    zc.binary = current
-    zc.ok("upgrade", "--program", shutil.copy(current, zc.work), upgraded)
-    upgraded.pid = upgraded.status()["pid"]
-    assert {name: upgraded.read(name) for name in MODEL} == MODEL
-    assert not os.access(upgraded.join("base"), os.W_OK)
-
-    m = zc.mount(source, *options, server=store, keep=True, point=ended.path, cache=ended.cache)
-    assert {name: m.read(name) for name in MODEL} == MODEL and modes(m) == [0o755, 0o644]

@@ -2,7 +2,6 @@
 """O_DIRECT reads, which the daemon serves by default, and the kernel with --direct-passthrough."""
 
 import contextlib
-import copy
 import errno
 import fcntl
 import mmap
@@ -14,7 +13,6 @@ from support.data import make_bytes
 from support.keeper import end, keeper, kill  # noqa: F401
 from support.loop_disk import loop_disk  # noqa: F401
 from support.readers import pages_of, wait_for_releases
-from support.releases import release_binary
 from support.upgrade import upgrade
 from support.users import AS_USER, USER, open_place  # noqa: F401
 
@@ -25,7 +23,6 @@ BLOCK, MIB = 4096, 1 << 20
 FILES = {"large": make_bytes(12 * MIB + 1000, 1), "small": make_bytes(2 * BLOCK + 1000, 2)}
 LARGE = FILES["large"]
 UNALIGNED = [{"offset": 7}, {"length": 1001}]
-RELEASE_WITHOUT_OPTION = "6103374a"
 
 
 @pytest.fixture(name="source")
@@ -41,9 +38,9 @@ def _mount(loop_disk, zc, source):  # noqa: F811
     """Mounts with a cache on ext4, because some file systems accept unaligned reads."""
     disk = loop_disk()
 
-    def mount(*options, using=zc, **kw):
+    def mount(*options, **kw):
         kw = {"point": zc.place()[0], "cache": disk.cache, **kw}
-        return using.mount(source, "--prefetch", "off", *options, size="100MiB", **kw)
+        return zc.mount(source, "--prefetch", "off", *options, size="100MiB", **kw)
 
     mount.disk = disk
     return mount
@@ -212,22 +209,19 @@ def test_open_files_survive_a_crash(mount, keeper):  # noqa: F811
 
 
 @pytest.mark.nightly
-def test_a_handover_from_and_to_a_release_without_the_option(zc, mount, keeper):  # noqa: F811
+def test_a_handover_from_and_to_a_daemon_without_the_option(mount, keeper):  # noqa: F811
     """Under a keeper, each daemon has its own options. An open file keeps the mode of its open."""
-    old = copy.copy(zc)
-    old.binary = release_binary(RELEASE_WITHOUT_OPTION)
     keeper()
-    m = mount(using=old)
+    m = mount()
     m.warm()
     with opened(m.join("large")) as first:
         end(m)
         m = mount(OPTION, point=m.path)
         with opened(m.join("large")) as second:
-            zc.fails("upgrade", "--program", old.binary, m.path, words=f"unknown option '{OPTION}'")
             assert_daemon_serves(m, first, LARGE)
             assert_kernel_serves(m, second, LARGE)
             end(m)
-            m = mount(using=old, point=m.path)
+            m = mount(point=m.path)
             assert_kernel_serves(m, second, LARGE)
             with opened(m.join("large")) as third:
                 assert_daemon_serves(m, third, LARGE)

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Files and executables of released versions, from this repository's history. Each executable is built once.
+"""The executable of the previous release, which is built once, and source files of releases, from this repository's
+history. What earlier executables have stored is recorded in upgrade/stored_data.
 
-As a program, this module builds those that the gate needs."""
+As a program, this module builds that executable."""
 
 import fcntl
 import glob
@@ -14,16 +15,12 @@ from servers import s3
 from support import time_limit
 from support.paths import ROOT
 
-RELEASE_0_8, RELEASE_0_9, RELEASE_0_10 = "b04b1ebd", "49250aa4", "3f3ed09a"
-RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e", "96df7a11", "2b46af5d", "f0487b21",
-            "6103374a", "6f89fe6b", RELEASE_0_8, RELEASE_0_9]
-PREVIOUS = RELEASES[-1]
-WITHOUT_LOCATE = "6103374a"  # the last release that lacks `zcache locate`
-IN_GATE = ["96df7a11", "2b46af5d", RELEASE_0_9, RELEASE_0_10]
+RELEASE_0_9, RELEASE_0_10 = "49250aa4", "3f3ed09a"
+PREVIOUS = RELEASE_0_10
 
 
 def release_version(commit):
-    """Returns the number of a release from 0.2.0 on."""
+    """Returns the number of a release."""
     return subprocess.check_output(["git", "-C", ROOT, "show", f"{commit}:VERSION"], text=True).strip()
 
 
@@ -59,5 +56,4 @@ def release_binary(commit):
 
 
 if __name__ == "__main__":
-    for release in IN_GATE:
-        print(release_binary(release))
+    print(release_binary(PREVIOUS))

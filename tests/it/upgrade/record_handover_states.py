@@ -8,6 +8,7 @@ Together the scenes must have every field. Some catch the daemon in a short phas
 import errno
 import os
 import shutil
+import subprocess
 import threading
 import time
 from pathlib import Path
@@ -46,6 +47,11 @@ def test_files(zc, work, scene):
 def test_close_to_open(zc, work, scene):
     record(zc.mount(fill(work, SCENE)[0], "--writable"), scene)
     check(scene, "vfs.source.close_to_open")
+
+
+def test_release(zc, work, scene):
+    record(zc.mount(fill(work, SCENE)[0]), scene)
+    check(scene, "release")
 
 
 def test_gateways(zc, work, scene):
@@ -110,14 +116,14 @@ def test_write_back(zc, bucket, scene):
         wait_for(lambda: any("\nupload " in path.read_text() for path in Path(first.cache).glob("*.staged/*.rec")))
         first.kill()
     m = zc.mount([f"/a={source}"], "--writable", "--write-back", server=proxy, point=first.path, cache=first.cache)
-    # A full store is the only refusal after which the unlink below may proceed.
+    # A full store is the only refusal after which another job may delete.
     proxy.filter = lambda request: Rejection(403, "QuotaExceeded") if writes_twice(request) else None
     Path(m.join("a/twice")).write_bytes(b"first")
     wait_for(lambda: m.status()["stage"]["failed"])
     with Program(m.path) as p:
         p.run("w = open_in('a/twice', os.O_WRONLY | os.O_TRUNC); os.write(w, b'second')")
         p.run("a = open_in('a/large', os.O_WRONLY | os.O_APPEND); os.write(a, b'more')")
-        os.unlink(m.join("a/d/last"))
+        subprocess.run(["rm", m.join("a/d/last")], check=True, start_new_session=True)
         record(m, scene, with_files=True)
         proxy.filter = lambda request: None
     drop_quarantined(m)

@@ -12,7 +12,7 @@ import pytest
 from servers.filterproxy import FilterProxy
 from support.filtered_bucket import Bucket
 from support.loopback import Nodes
-from support.releases import RELEASE_0_9, release_binary
+from support.releases import PREVIOUS, release_binary
 from support.upgrade import fill, upgrade
 from support.zcache import mounts_below, wait_for
 
@@ -49,7 +49,7 @@ def mount(zc, work):
     return m
 
 
-@pytest.fixture(params=[None, RELEASE_0_9])
+@pytest.fixture(params=[None, PREVIOUS])
 def either(request, zc):
     """A copy of `zc` that runs this build or the last release."""
     other = copy.copy(zc)
@@ -128,8 +128,7 @@ def test_a_drain_goes_to_the_successor(zc, either, work, call):
 @pytest.mark.nightly
 @pytest.mark.usefixtures("idle_clock")
 def test_an_upgrade_does_not_cut_a_drain_off(zc, either, work):
-    """The old daemon pauses before it asks the other node to fetch its data. This build refuses the upgrade, and
-    the command drains the successor of the last release."""
+    """The old daemon pauses before it asks the other node to fetch its data."""
     source, content = fill(work, {f"d/{i}": 10_000 for i in range(40)})
     stays = Nodes(zc).start(1, source)
     leaves = Nodes(either).start(2, source, env={"LD_PRELOAD": zc.preload("pause_at"), "ZC_PAUSE_AT": work})
@@ -148,7 +147,7 @@ def test_an_upgrade_does_not_cut_a_drain_off(zc, either, work):
         finally:
             control.unlink()
         output_of(command)
-    assert "the mount is ending" in upgraded.stderr if either.binary == zc.binary else "took over" in upgraded.stdout
+    assert "the mount is ending" in upgraded.stderr
     leaves.ended()
     assert all(stays.read(name) == data for name, data in content.items())
     assert stays.requests()["gets"] == downloads

@@ -2,9 +2,7 @@
 """Tests of what survives under the keeper when a daemon is killed, its state is unusable, or a request is slow."""
 
 import contextlib
-import copy
 import errno
-import glob
 import http.client
 import json
 import os
@@ -15,9 +13,9 @@ from pathlib import Path
 
 import pytest
 from support.handover import Program
+from support.held_state import held_state
 from support.idle_clock import let_timers_run
 from support.keeper import drop_quarantined, end, keeper, kill, later, remount  # noqa: F401
-from support.releases import release_binary
 from support.upgrade import Hdfs, fill, gone, upgrade
 from support.webhdfs import HdfsGateway
 from support.zcache import alive, mounts_below, wait_for
@@ -196,15 +194,6 @@ def test_a_bind_mounted_file_stays_readable_after_crashes(zc, work, keeper, is_o
 # ------------------------------------------------------------------ unusable state
 
 
-def held_state(process):
-    """Returns the path of the state that the keeper holds. Its other file of that name is the crash record."""
-    files = []
-    for path in glob.glob(f"/proc/{process.pid}/fd/*"):
-        with contextlib.suppress(FileNotFoundError):  # the keeper has closed it since
-            files += [path] * ("zcache-state" in os.readlink(path))
-    return Path(max(files, key=os.path.getsize))
-
-
 @pytest.mark.sanitized
 @pytest.mark.parametrize("damage, foreground", [
     (lambda state: b"another format" * 10, False),
@@ -228,25 +217,6 @@ def test_an_unusable_state_is_recovered_as_after_a_crash(zc, work, keeper, damag
         assert p.run("result = os.getcwd(), os.listdir('.')") == (m.join("d"), ["f"])
         assert p.errno("os.write(w, b'more')") == errno.ESTALE
     assert m.read("new") == b"confirmed" and m.read("d/f") == content["d/f"]
-
-
-def test_a_view_of_an_earlier_release_rules_out_recovery(zc, work, keeper):
-    """The status says so beforehand, and a daemon that cannot use the state creates a new mount."""
-    process = keeper()
-    source, content = fill(work, {"f": 1000})
-    earlier, options = copy.copy(zc), ["--frozen"]
-    earlier.binary = release_binary("96df7a11")
-    m = earlier.mount(source, *options)
-    m.warm()
-    wait_for(lambda: m.status()["kernel_view"] == "on")
-    m.zc = zc
-    upgrade(m)
-    assert "recovery from a daemon crash is off" in zc.ok("status", m).stdout
-    assert m.status()["crash_recovery"] == "off: the kernel view is on"
-    end(m)
-    held_state(process).write_bytes(b"")
-    m = remount(m, *options, keep=True)  # The release's layers stay until a reboot.
-    assert m.status()["taken_over"] == 0 and m.read("f") == content["f"]
 
 
 # ------------------------------------------------------------------ waiting

@@ -12,7 +12,7 @@ from support.kubelet import Controller, Node
 from support.pods import Container
 from support.paths import VERSION
 from support.recipes import objects
-from support.releases import RELEASE_0_9, release_binary, release_version
+from support.releases import PREVIOUS, release_binary, release_version
 from support.upgrade import upgrade
 from support.users import open_place  # noqa: F401
 from support.zcache import wait_for
@@ -34,7 +34,7 @@ def test_a_pod_keeps_its_claim_and_its_control_volume(zc, open_place, stores, ne
     bucket = new_bucket(server)
     parameters = {"source": f"s3://{bucket}", "endpoint-url": server.url, "subDir": "${pvc.metadata.name}",
                   "shared": "true", "writable": "true"}
-    old, new = (release_binary(RELEASE_0_9), release_version(RELEASE_0_9)), (zc.binary, VERSION)
+    old, new = (release_binary(PREVIOUS), release_version(PREVIOUS)), (zc.binary, VERSION)
     builds = [new] if last == "this build" else [new, old]
     old_command = shutil.copy(old[0], open_place.work + "/old")
     install(open_place, old[0])

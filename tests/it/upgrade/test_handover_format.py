@@ -2,8 +2,8 @@
 # ruff: noqa: F811 (parameters name imported fixtures)
 """Tests that the handover state stays compatible between releases.
 
-Each directory in handover_states has the states of one release, one per scene, and never changes after that release.
-record_handover_states.py records them."""
+handover_states has one state for each scene of the previous release, and further directories for the fields that have
+been added since. record_handover_states.py records them."""
 
 import contextlib
 import errno

@@ -8,11 +8,11 @@ import os
 import pytest
 from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.planted_links import LOCAL, REFUSED, follow, local_file  # noqa: F401
-from support.releases import RELEASE_0_9, release_binary
+from support.releases import RELEASE_0_10, release_binary
 from support.upgrade import gone, upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
 
-WITHOUT_OWN_LINKS = RELEASE_0_9
+WITHOUT_OWN_LINKS = RELEASE_0_10
 
 
 def replace_daemon(m, how, bucket):

@@ -1,18 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 # ruff: noqa: F811 (parameters name imported fixtures)
-"""Compatibility tests against released versions: their caches, staged files, leases, snapshots, running mounts and
-cluster protocol must work with this build. All releases but the previous one belong to the long tests."""
+"""Compatibility tests against the previous release: its caches, staged files, leases, running mounts and cluster
+protocol must work with this build, and the reverse. test_stored_data.py has the stored data of all releases."""
 
 import copy
 import os
 import random
 import shutil
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from support.content import deduplicated
 from support.data import make_bytes
 from support.fragments import preempt, wait_for_running_uploads
 from support.global_locks import await_waiters, bucket, count_together, locker  # noqa: F401
@@ -20,28 +18,22 @@ from support.handover import Program
 from support.keeper import end, keeper, kill  # noqa: F401
 from support.loopback import Nodes
 from support.recorded_bucket import DEFERRED, save_by_rename, save_in_place, staged_files
-from support.releases import PREVIOUS, RELEASE_0_8, RELEASES, release_binary
+from support.releases import PREVIOUS, release_binary
 from support.upgrade import gone
 from support.zcache import wait_for
 
-WRITING = RELEASES[1:]
-TAGGED = RELEASES[4:]  # the releases whose handover state has the tagged format
-SINCE_0_6 = RELEASES[RELEASES.index("6103374a"):]  # these have leases, superseded fragments and attribute records
-SINCE_0_8 = RELEASES[RELEASES.index(RELEASE_0_8):]
 FILES = {f"d/{i}": make_bytes(100_000, i) for i in range(20)} | {"large": make_bytes(9 << 20, 0)}
 
 
 @pytest.fixture
 def release(request, zc, work):
     """Provides a copy of `zc` that runs a released binary. Its mounts are cleaned up together with those of `zc`."""
-    if request.param == "HEAD":  # this build, as the release that it will become
+    if getattr(request, "param", PREVIOUS) == "HEAD":  # this build, as the release that it will become
         binary = shutil.copy(zc.binary, os.path.join(work, "zcache"))
     else:
-        binary = release_binary(request.param)
+        binary = release_binary(PREVIOUS)
     old = copy.copy(zc)
     old.binary, old.place = binary, zc.place
-    mount = old.mount  # The first two releases take no options from the environment.
-    old.mount = lambda source, *options, **kw: mount(source, "--free-space-ratio", "0", *options, **kw)
     return old
 
 
@@ -58,11 +50,6 @@ def store(proxy, new_bucket):
     return f"s3://{bucket}", {**server.env(), "AWS_ENDPOINT_URL": faults.url}, faults, get
 
 
-def for_releases(releases):
-    cases = [pytest.param(release, marks=[] if release == PREVIOUS else [pytest.mark.full]) for release in releases]
-    return pytest.mark.parametrize("release", cases, indirect=True)
-
-
 for_plain_and_key = pytest.mark.parametrize("secret", [False, True], ids=["plain", "key"])
 
 
@@ -77,18 +64,7 @@ def reads_all_files(mount):
     return all(mount.read(name) == data for name, data in FILES.items())
 
 
-@for_releases(RELEASES)
-def test_a_cache_that_a_release_kept_is_read_without_downloads(zc, release, store):
-    source, env, _, _ = store
-    first = release.mount(source, env=env, keep=True)
-    assert reads_all_files(first) and first.umount().returncode == 0
-    second = zc.mount(source, env=env, keep=True, point=first.path, cache=first.cache)
-    assert reads_all_files(second) and second.requests()["gets"] == 0
-
-
-@for_releases(SINCE_0_8)
 def test_a_kept_cache_changes_between_a_release_and_this_build(zc, release, store):
-    """This build adds change stamps and the sizes of sources to the cache, which the release must ignore."""
     source, env, _, _ = store
     point, cache = zc.place()
     saved = {}
@@ -101,23 +77,6 @@ def test_a_kept_cache_changes_between_a_release_and_this_build(zc, release, stor
         assert m.umount().returncode == 0
 
 
-@for_releases(RELEASES[:5])  # these charge each name, and so have to evict one
-def test_a_release_punches_no_holes_in_deduplicated_files(zc, release, tmp_path):
-    large = make_bytes(40 << 20, 1)
-    for name, data in {"a": large, "b": large, "other": large[:6 << 20]}.items():
-        (tmp_path / name).write_bytes(data)
-    first = zc.mount(f"file://{tmp_path}", keep=True)
-    first.warm("a", "b")
-    assert deduplicated(first, 2)["deduplicated_bytes"] and first.umount().returncode == 0
-    node = Nodes(release).start(1, first.source, keep=True, point=first.path, cache=first.cache, size="84MiB")
-    assert node.status()["cache"]["complete"] == 2
-    node.warm("other")
-    with open(node.backing_file(len(large)), "rb") as remaining:
-        assert remaining.read() == large
-    assert node.read("a") == node.read("b") == large
-
-
-@for_releases(RELEASES)
 @pytest.mark.parametrize("old_one", [1, 2], ids=["is-joined", "joins"])
 @for_plain_and_key
 def test_a_released_and_a_current_node_share_cached_data(zc, release, store, work, old_one, secret):
@@ -135,7 +94,6 @@ def test_a_released_and_a_current_node_share_cached_data(zc, release, store, wor
     wait_for(lambda: nodes[2 - old_one].status()["cluster"]["nodes"] == 1)
 
 
-@for_releases(SINCE_0_8)
 @pytest.mark.parametrize(("secret", "model_mib", "records_mib"), [
     pytest.param(True, 36, 9, id="key-small"), pytest.param(False, 130, 40, id="plain", marks=pytest.mark.nightly),
     pytest.param(True, 130, 40, id="key", marks=pytest.mark.nightly)])
@@ -178,23 +136,8 @@ def test_a_mixed_cluster_returns_the_right_bytes_of_each_version(zc, release, st
     check(nodes[2:], files)
 
 
-@for_releases(RELEASES[:5])
-def test_a_node_without_pins_holds_no_replica(zc, release, store):
-    source, env, _, _ = store
-    old, new = Nodes(release).start(1, source, env=env), Nodes(zc).start(2, source, env=env, keep=True)
-    Nodes.meet(old, new)
-    zc.fails("pin", old, words=["too old for pins"])
-    zc.fails("pin", "--replicas", "2", new, words=[r"can hold it \(1\)"])
-    zc.ok("pin", new)
-    assert old.umount().returncode == 0 and new.umount().returncode == 0
-    downgraded = release.mount(source, env=env, keep=True, point=new.path, cache=new.cache)
-    assert reads_all_files(downgraded) and downgraded.requests()["gets"] == 0
-
-
-@for_releases(["20f968e"])
 @pytest.mark.usefixtures("idle_clock")
 def test_relayed_changes_are_visible_at_once_beside_a_released_node(zc, release, store):
-    """A released node neither relays notices nor shares listings, but changes are visible in both directions."""
     source, env, _, _ = store
     nodes = [Nodes(release if i == 1 else zc).start(i, source, "--writable", env=env) for i in range(1, 11)]
     Nodes.meet(*nodes)
@@ -206,43 +149,17 @@ def test_relayed_changes_are_visible_at_once_beside_a_released_node(zc, release,
     assert any(node.status()["cluster"]["peer"]["notices_relayed"] for node in nodes[1:])
 
 
-@for_releases(RELEASES[:6])
 def test_a_refresh_reaches_a_released_node(zc, release, store):
     source, env, _, _ = store
     old, new = (Nodes(z).start(i, source, "--metadata-ttl", "1h", env=env) for i, z in enumerate([release, zc], 1))
     Nodes.meet(old, new)
     assert reads_all_files(old)
-    zc.fails("refresh", old, words="too old")
-    if release.binary.endswith(RELEASES[0]):  # It has no change notices.
-        zc.fails("refresh", "--cluster", new, words="node n1 is too old")
-        return
     with open(zc.mount(source, "--writable", env=env).join("d/0"), "wb") as f:
         f.write(b"new")
     zc.ok("refresh", "--cluster", new.join("d"))
     assert old.read("d/0") == b"new"
 
 
-@for_releases(["ff52028e"])
-def test_a_node_that_ignores_links_is_reported(zc, release, store):
-    source, env, _, _ = store
-    old, new = Nodes(release).start(1, source, env=env), Nodes(zc).start(2, source, "--writable", env=env)
-    Nodes.meet(old, new)
-    os.symlink("d", new.join("latest"))
-    zc.fails("warm", "--cluster", new.join("latest"), words="node n1 is too old")
-    assert "node n1 is too old" in zc.fails("pin", new.join("latest")).stdout
-
-
-@for_releases(RELEASES)
-def test_a_node_keeps_the_identity_that_a_release_gave_it(zc, release, store):
-    source, env, _, _ = store
-    first = Nodes(release).start(1, source, env=env)
-    [was] = first.status()["cluster"]["members"]
-    assert first.umount().returncode == 0
-    [member] = Nodes(zc).start(1, source, env=env, point=first.path, cache=first.cache).status()["cluster"]["members"]
-    assert member["id"] == was["id"]
-
-
-@for_releases(WRITING)
 def test_files_that_a_killed_release_staged_are_uploaded(zc, release, store):
     """A released daemon is killed with files that were closed but could not be uploaded. This build uploads them."""
     source, env, faults, get = store
@@ -250,9 +167,6 @@ def test_files_that_a_killed_release_staged_are_uploaded(zc, release, store):
     first = release.mount(source, "--writable", "--write-back", env=env)
     for method in "PUT", "POST":
         faults.fault("slowdown", 1, 0, method + " /")
-    if release.binary.endswith("a56782e"):
-        # Its records name no base version, so an object is replaced only if the store's whole seconds prove it older.
-        time.sleep(3)
     for name, data in written.items():
         with open(first.join(name), "wb") as f:
             f.write(data)
@@ -264,70 +178,9 @@ def test_files_that_a_killed_release_staged_are_uploaded(zc, release, store):
     assert {name: get(name) for name in written} == written
 
 
-@for_releases(WRITING)
-def test_a_snapshot_that_a_release_saved_mounts_without_listings(zc, release, store, work):
-    source, env, _, _ = store
-    names = os.path.join(work, "names")
-    release.ok("snapshot", "save", names, release.mount(source, env=env).path)
-    m = zc.mount(source, "--snapshot", names, env=env)
-    lists = m.requests()["lists"]
-    assert len(os.listdir(m.join("d"))) == 20 and reads_all_files(m) and m.requests()["lists"] == lists
-
-
-@for_releases(["0761e2d"])
-def test_a_release_without_handover_refuses_an_upgrade_and_keeps_serving(zc, release, store):
-    """A released daemon's mount keeps working after `zcache upgrade`, which it refuses."""
-    source, env, _, _ = store
-    m = release.mount(source, env=env)
-    with open(m.join("large"), "rb") as f:
-        zc.fails("upgrade", "--program", zc.binary, m.path, env=env, status=1, words="still")
-        assert f.read() == FILES["large"] and reads_all_files(m)
-    zc.ok("umount", m.path)
-    m.ended()
-
-
-@for_releases(["851bbc6"])
-def test_an_upgrade_from_the_untagged_format_is_refused_with_a_remedy(zc, release, store):
-    """The release cannot write the tagged format, so it keeps serving its readers and writers and says what to do."""
-    source, env, _, get = store
-    m = release.mount(source, "--writable", env=env)
-    with open(m.join("large"), "rb") as reader, open(m.join("new"), "wb", buffering=0) as writer:
-        writer.write(b"before, ")
-        zc.fails("upgrade", "--program", zc.binary, m.path, env=env, status=1,
-                 words=["still", "unmount and mount again"])
-        assert m.status()["pid"] == m.pid
-        assert reader.read() == FILES["large"]
-        writer.write(b"after")
-    assert get("new") == b"before, after"
-
-
-@for_releases(["851bbc6"])
-@pytest.mark.parametrize("stop", [end, kill])
-@pytest.mark.parametrize("old_keeper", [True, False], ids=["its-keeper", "new-keeper"])
-def test_readers_of_the_untagged_format_continue(zc, release, store, keeper, stop, old_keeper):
-    """Under a keeper, this build recovers the release's mount as after a crash, and later hands it over whole."""
-    source, env, _, get = store
-    keeper(binary=release.binary if old_keeper else zc.binary)
-    options = ["--writable", "--prefetch", "off"]
-    m = release.mount(source, *options, env=env)
-    with open(m.join("large"), "rb", buffering=0) as reader:
-        assert reader.read(10) == FILES["large"][:10]
-        stop(m)
-        m = zc.mount(source, *options, env=env, point=m.path, cache=m.cache)
-        assert m.status()["taken_over"] == 1
-        assert reader.readall() == FILES["large"][10:] and reads_all_files(m)
-    with Program(m.path) as writer:
-        writer.run("f = open_in('new', os.O_WRONLY | os.O_CREAT); os.write(f, b'before, ')")
-        end(m)
-        m = zc.mount(source, *options, env=env, point=m.path, cache=m.cache)
-        writer.run("os.write(f, b'after'); os.close(f)")
-    assert get("new") == b"before, after"
-
-
-@for_releases([*TAGGED, "HEAD"])
+@pytest.mark.parametrize("release", [PREVIOUS, "HEAD"], indirect=True)
 def test_open_files_survive_an_upgrade_and_a_rollback(zc, release, store):
-    """This build takes over a mount with a reader and a writer from every release with the tagged format, and that
-    release takes it back."""
+    """This build takes over a mount with a reader and a writer from the release, which then takes it back."""
     source, env, _, get = store
     m = release.mount(source, "--writable", env=env)
     with open(m.join("large"), "rb") as reader, open(m.join("new"), "wb", buffering=0) as writer:
@@ -344,10 +197,10 @@ def test_open_files_survive_an_upgrade_and_a_rollback(zc, release, store):
     m.ended()
 
 
-@for_releases([*TAGGED, "HEAD"])
+@pytest.mark.parametrize("release", [PREVIOUS, "HEAD"], indirect=True)
 @pytest.mark.parametrize("mode", [[], ["--write-back"]], ids=["close-waits", "write-back"])
 def test_an_upgrade_keeps_every_kind_of_writer(zc, release, store, mode):
-    """The last file exceeds the cache, and a release may have begun its upload under the expected final name."""
+    """The last file exceeds the cache."""
     source, env, _, get = store
     m = release.mount(source, "--writable", *mode, env=env, size="56MiB")
     flags = {"new": os.O_CREAT, "d/0": os.O_TRUNC, "d/1": os.O_APPEND, "d/2": 0, "synced.tmp": os.O_CREAT,
@@ -367,30 +220,7 @@ def test_an_upgrade_keeps_every_kind_of_writer(zc, release, store, mode):
     assert get("model") == b"one" + bytes(110 << 20) + b"two"
 
 
-@for_releases(["20f968e", "ff52028e"])
-@pytest.mark.parametrize("way", ["handover", "crash"])
-def test_a_rollback_completes_deferred_renames(zc, release, store, way):
-    """A release refuses to take over a mount that has the option, but uploads the files that it has left."""
-    source, env, faults, get = store
-    m = zc.mount(source, "--writable", "--write-back", "--defer-renames", env=env, keep=True)
-    faults.fault("denied", 1, 0, "PUT")
-    for name in "d/0", "d/done":
-        save_by_rename(m.join(name), name.encode())
-    zc.fails("upgrade", "--program", release.binary, m.path, env=env, words="unknown option '--defer-renames'")
-    assert m.read("d/done") == b"d/done"
-    m.kill()
-    m = (release if way == "crash" else zc).mount(source, "--writable", env=env, point=m.path, cache=m.cache, keep=True)
-    if way == "handover":
-        zc.ok("upgrade", "--program", release.binary, m.path, env=env)
-        m.pid = m.status()["pid"]
-    assert m.read("d/0") == b"d/0" and not os.path.exists(m.join("d/0.tmp"))
-    wait_for(lambda: all(file.get("error") and not file["uploading"] for file in staged_files(m).values()))
-    faults.clear()
-    assert m.umount().returncode == 0
-    assert (get("d/0"), get("d/done")) == (b"d/0", b"d/done")
-
-
-# ------------------------------------------------------------------ the stored data of release 0.6.0
+# ------------------------------------------------------------------ staged files, attributes and locks
 
 
 def hand_over(zc, mount, binary, env):
@@ -409,7 +239,6 @@ def replace_daemon(successor, mount, way, options, env):
 
 
 @pytest.mark.nightly
-@for_releases(SINCE_0_6)
 @pytest.mark.parametrize("way", ["handover", "crash"])
 def test_fragments_keep_their_state_and_bytes_through_an_upgrade_and_a_rollback(zc, release, store, work, way):
     def states():
@@ -438,7 +267,6 @@ def test_fragments_keep_their_state_and_bytes_through_an_upgrade_and_a_rollback(
 
 
 @pytest.mark.nightly
-@for_releases(SINCE_0_6)
 @pytest.mark.parametrize("way", ["handover", "crash"])
 def test_the_deferred_renames_of_a_release_keep_their_order(zc, release, store, way):
     """Each version of `latest` must follow its checkpoint."""
@@ -471,7 +299,6 @@ def test_the_deferred_renames_of_a_release_keep_their_order(zc, release, store, 
 
 
 @pytest.mark.nightly
-@for_releases(SINCE_0_6)
 def test_a_release_and_this_build_read_each_others_attribute_records(zc, release, store):
     source, env, _, _ = store
     for name, writer, reader in ("d/0", release, zc), ("d/1", zc, release):
@@ -488,7 +315,6 @@ def mount_with_locks(zc, bucket):
 
 
 @pytest.mark.nightly
-@for_releases(SINCE_0_6)
 def test_a_release_and_this_build_respect_each_others_leases(zc, release, bucket, locker):
     mounts = [mount_with_locks(build, bucket) for build in (release, zc)]
     old, new = (locker(m, "a.lock") for m in mounts)
@@ -502,7 +328,6 @@ def test_a_release_and_this_build_respect_each_others_leases(zc, release, bucket
 
 @pytest.mark.nightly
 @pytest.mark.needs("root")
-@for_releases(SINCE_0_6)
 @pytest.mark.parametrize("way", ["handover", "crash"])
 def test_locks_and_waiters_survive_an_upgrade_and_a_rollback(zc, release, bucket, keeper, locker, way):
     keeper(binary=release.binary)

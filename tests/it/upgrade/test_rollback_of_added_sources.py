@@ -5,14 +5,12 @@ import os
 import shutil
 
 import pytest
-from support.releases import release_binary
-
-RELEASE_0_5 = "f0487b21"
+from support.releases import RELEASE_0_10, release_binary
 
 
 @pytest.fixture
 def old():
-    return release_binary(RELEASE_0_5)
+    return release_binary(RELEASE_0_10)
 
 
 def refuse_then_roll_back(zc, mount, old, reason):
@@ -30,17 +28,9 @@ def test_an_unknown_option_refuses_the_rollback(zc, proxy, new_bucket, old):
     bucket = new_bucket(server, {"data/sample": b"x"})
     mount = zc.mount([f"/data=s3://{bucket}/data"], "--writable", "--write-back", server=server)
     zc.ok("source", "add", "--defer-renames", "--redirect-endpoints", "none", mount, f"/kept=s3://{bucket}/data")
-    zc.ok("source", "add", "--global-locks=no", mount, f"/out=s3://{bucket}/runs")
-    refuse_then_roll_back(zc, mount, old, "global-locks")
+    zc.ok("source", "add", "--allow-external-links", mount, f"/out=s3://{bucket}/runs")
+    refuse_then_roll_back(zc, mount, old, "allow-external-links")
     assert mount.read("kept/sample") == b"x"
-
-
-@pytest.mark.full
-def test_a_writable_cloud_source_refuses_the_rollback(zc, work, cloud, old):
-    os.mkdir(os.path.join(work, "data"))
-    mount = zc.mount([f"/data=file://{work}/data"], "--writable", env=cloud.env)
-    zc.ok("source", "add", "--writable", mount, f"/out={cloud.bucket.url}")
-    refuse_then_roll_back(zc, mount, old, "writable")
 
 
 @pytest.mark.nightly

@@ -2,8 +2,8 @@
 # ruff: noqa: F811 (parameters name imported fixtures)
 """Version numbers with parts of several digits, such as 0.10.0, which sorts before 0.9.0 as text.
 
-zcache itself only displays release numbers, and decides by formats and capabilities. The package managers compare
-them, in the forms that the packaging scripts derive from the file VERSION."""
+test_old_releases.py covers the one comparison that zcache makes itself. The package managers compare the numbers in
+the forms that the packaging scripts derive from the file VERSION."""
 
 import copy
 import glob
@@ -22,7 +22,7 @@ from support.keeper import end, keeper  # noqa: F401
 from support.kubelet import Controller, fields
 from support.loopback import Nodes
 from support.paths import ROOT, VERSION
-from support.releases import PREVIOUS, RELEASES, release_binary, release_version
+from support.releases import PREVIOUS, release_binary, release_version
 from support.upgrade import fill, gone
 
 # (older, newer)
@@ -32,11 +32,6 @@ PAIRS = [("0.9.0", "0.10.0"), ("0.9.11", "0.10.0"), ("0.10.9", "0.10.10"), ("0.1
 
 def output(*command, **kw):
     return subprocess.check_output(command, text=True, **kw).strip()
-
-
-def test_the_releases_are_listed_in_numeric_order_up_to_this_build():
-    versions = [*map(release_version, RELEASES[RELEASES.index("ff52028e"):]), VERSION]
-    assert versions == sorted(versions, key=lambda version: [*map(int, version.split("."))])
 
 
 # ------------------------------------------------------------------ the program

@@ -25,22 +25,20 @@ from support.differential.programs import PROGRAMS
 from support.differential.reference import Reference
 from support.differential.separate_mounts import first_difference
 from support.differential.sequence_run import SequenceRun
-from support.differential.sequences import EVENTS, NEW_MOUNT, draw
+from support.differential.sequences import EVENTS, draw
 from support.differential.trees import matches
 from support.layouts import LAYOUTS
 from support.paths import ROOT
-from support.releases import RELEASE_0_8, RELEASE_0_9, RELEASE_0_10, release_binary
+from support.planted import Fault, planted
+from support.releases import PREVIOUS, RELEASE_0_10, release_binary
 from support.seeds import seed_or, seeds_or
 from support.sources import Source
 from support.zcache import Zcache
 
 pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800)]
 
-# release -> the write modes that it has
-RELEASES = {"ff52028e": ["default", "write_back"], "96df7a11": list(MODES), "f0487b21": list(MODES),
-            "6103374a": list(MODES), "6f89fe6b": list(MODES), RELEASE_0_8: list(MODES), RELEASE_0_9: list(MODES)}
-# release -> the cases that it fails
-REGRESSIONS = {"96df7a11": """
+# The cases that releases have failed. The gate always runs them.
+REGRESSIONS = """
     default-slow-success-other-export_and_rm
     default-failing-SIGKILL_in_call-other-python_replace
     default-slow-SIGKILL_in_call-same-python_rotate_directories
@@ -49,13 +47,34 @@ REGRESSIONS = {"96df7a11": """
     default-fast-failure-same-c_log
     write_back-slow-success-same-python_relink_latest
     write_back-slow-success-other-python_clean_after_save
-    defer_renames-slow-success-same-python_output_committer""", "2b46af5d": """
+    defer_renames-slow-success-same-python_output_committer
     default-closing-same-sqlite_journal
     default-denied-other-python_rotate_files
     default-quota-same-python_rotate_files
     default-renaming-other-python_rotate_files
     write_back-closing-other-noclobber_lock
-    defer_renames-renaming-same-progress_file"""}
+    defer_renames-renaming-same-progress_file"""
+BARRIER = "data/staging/ordering/barrier.c"
+# name -> a fault, and the regressions that it brings back
+PLANTED = {
+    "no-barrier": (Fault(BARRIER, "return OBSTACLE_UPLOAD;", "return OBSTACLE_NONE;"),
+                   "write_back-*-python_relink_latest"),
+    "wide-barrier": (Fault(BARRIER, "return scope_contains(scope, c->to ? c->to : c->from, f->path);",
+                           "return save_state_of(b, f) != SAVE_NONE;"),
+                     "*-closing-* default-renaming-* default-denied-*"),
+    "killed-caller-wins": (Fault("data/staging/commit/orphan.c",
+                                 "if (!w->gone && !(w->caller && atomic_load(&w->caller->gone)))", "if (true)"),
+                           "*-python_replace"),
+    "kill-withholds-updates": (Fault("data/staging/policy/working.c", "? state : WORKING_MODIFIED",
+                                     "? state : WORKING_SAVE"),
+                               "*-SIGTERM-other-sqlite_journal"),
+    "text-is-binary": (Fault("data/staging/policy/log.c", "return n > 0 && !memchr", "return false && !memchr"),
+                       "*-c_log"),
+}
+# name -> a fault, and the kind of violation that it causes in a sequence of jobs
+PLANTED_IN_SEQUENCES = {
+    "no-reuse": (Fault("data/cache/store_lock.c", "if (store_reuse(s, cfg, until))", "if (false)"), "downloaded_again"),
+}
 GATE_SEQUENCES = range(1, 10)
 CLUSTERS_AT_ONCE = 16  # in the layout `single`
 REQUEST_MARGIN = 1.2  # timing decides whether a short-lived file is uploaded
@@ -72,7 +91,7 @@ def selection():
     if "DIFFERENTIAL_CASES" in os.environ:
         return chosen(CASES + NEIGHBOUR_CASES)
     rng = random.Random(seed_or(1))
-    cases = set(chosen(CASES + NEIGHBOUR_CASES, " ".join(REGRESSIONS.values())))
+    cases = set(chosen(CASES + NEIGHBOUR_CASES, REGRESSIONS))
     for matrix in CASES, NEIGHBOUR_CASES:
         cases.update(rng.choice([case for case in matrix if case.program == name]) for name in PROGRAMS)
     return sorted(cases)
@@ -118,8 +137,8 @@ def run_comparably(zc, stores, reference, cases):
     return outcomes | run_comparably(zc, stores, reference, again) if again else outcomes
 
 
-def run_on_release(release, work, stores, reference, cases):
-    zc = Zcache(release_binary(release), os.path.join(work, release))
+def run_on_release(work, stores, reference, cases):
+    zc = Zcache(release_binary(PREVIOUS), os.path.join(work, PREVIOUS))
     try:
         return run_comparably(zc, stores, reference, cases) if cases else {}
     finally:
@@ -156,63 +175,59 @@ def test_restarts_in_a_volume_differ_only_as_accepted(zc, stores, reference):
 
 @pytest.mark.full
 @pytest.mark.parametrize("cases", batches(chosen(CASES), lambda case: f"{case.mode}-{case.store}-{case.ending}"))
-def test_all_restarts_differ_only_as_accepted_and_no_release_is_better(zc, stores, reference, cases):
+def test_all_restarts_differ_only_as_accepted_and_the_release_is_no_better(zc, stores, reference, cases):
     outcomes = run_comparably(zc, stores, reference, cases)
     found = faults(outcomes)
-    for release, modes in RELEASES.items():
-        # A release can be better only where this build differs from ext4.
-        rows = {case: {row for row in outcomes[case].rows if not matches(release, row.worse_than)} for case in cases}
-        differing = [case for case in cases if rows[case] and case.mode in modes]
-        for case, earlier in run_on_release(release, zc.work, stores, reference, differing).items():
-            worse = set() if earlier.faults else rows[case] - earlier.rows
-            # Several rows describe a stalled upload that another node lacks. They differ only in whether the job was
-            # killed while it waited for that upload, or ended without waiting.
-            worse = {row for row in worse if not any(row.is_same_delay(other) for other in earlier.rows)}
-            if case.mode != "default" and case.store == "failing" and not earlier.run.overlaps:
-                # The outage begins with a background upload, before or after the job's last call. Only in the first
-                # case does that call wait for the repair, so the two successors have not met the same store.
-                worse = {row for row in worse if not row.overlaps}
-            found += [f"{case} is better on {release}: {row.reason}\n{outcomes[case]}\n{earlier}" for row in worse]
+    # The release can be better only where this build differs from ext4.
+    rows = {case: {row for row in outcomes[case].rows if not matches(PREVIOUS, row.worse_than)} for case in cases}
+    differing = [case for case in cases if rows[case]]
+    for case, earlier in run_on_release(zc.work, stores, reference, differing).items():
+        worse = set() if earlier.faults else rows[case] - earlier.rows
+        # Several rows describe a stalled upload that another node lacks. They differ only in whether the job was
+        # killed while it waited for that upload, or ended without waiting.
+        worse = {row for row in worse if not any(row.is_same_delay(other) for other in earlier.rows)}
+        if case.mode != "default" and case.store == "failing" and not earlier.run.overlaps:
+            # The outage begins with a background upload, before or after the job's last call. Only in the first
+            # case does that call wait for the repair, so the two successors have not met the same store.
+            worse = {row for row in worse if not row.overlaps}
+        found += [f"{case} is better on the release: {row.reason}\n{outcomes[case]}\n{earlier}" for row in worse]
     if found:
         pytest.fail("\n".join(found), pytrace=False)
 
 
-def excess_requests(release, outcomes, earlier):
+def excess_requests(outcomes, earlier):
     """Compares the requests of the cases that neither build has delayed or failed."""
     cases = [case for case in outcomes if not any(side[case].rows or side[case].faults for side in (outcomes, earlier))]
     ours, theirs = (sum((side[case].run.bucket.requests for case in cases), collections.Counter())
                     for side in (outcomes, earlier))
-    print(f"requests of {len(cases)} cases: {dict(ours)}; on {release}: {dict(theirs)}")
-    if release == "96df7a11":  # it trusts write conditions before the store has enforced one
-        theirs["HEAD"] += theirs["write"]
-    return [f"{count} {kind} requests, but {theirs[kind]} on {release}"
+    print(f"requests of {len(cases)} cases: {dict(ours)}; on the release: {dict(theirs)}")
+    return [f"{count} {kind} requests, but {theirs[kind]} on the release"
             for kind, count in ours.items() if count > theirs[kind] * REQUEST_MARGIN]
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("cases", batches(chosen(NEIGHBOUR_CASES), lambda case: f"{case.mode}-{case.neighbour}"))
-def test_all_neighbours_interfere_only_as_accepted_and_no_release_is_better(zc, stores, reference, cases):
+def test_all_neighbours_interfere_only_as_accepted_and_the_release_is_no_better(zc, stores, reference, cases):
     outcomes = run_comparably(zc, stores, reference, cases)
     found = faults(outcomes)
-    for release in [*REGRESSIONS, "f0487b21", "6103374a", "6f89fe6b", RELEASE_0_8, RELEASE_0_9]:
-        if (release, cases[0].neighbour) == ("96df7a11", "versioned"):
-            continue  # it hangs if a program creates a file over one of this server's delete markers
-        earlier = run_on_release(release, zc.work, stores, reference, cases)
-        found += excess_requests(release, outcomes, earlier)
-        found += [f"{case} is better on {release}: {row.reason}\n{outcomes[case]}\n{earlier[case]}"
-                  for case in cases if not earlier[case].faults
-                  for row in outcomes[case].rows - earlier[case].rows if not matches(release, row.worse_than)]
+    earlier = run_on_release(zc.work, stores, reference, cases)
+    found += excess_requests(outcomes, earlier)
+    found += [f"{case} is better on the release: {row.reason}\n{outcomes[case]}\n{earlier[case]}"
+              for case in cases if not earlier[case].faults
+              for row in outcomes[case].rows - earlier[case].rows if not matches(PREVIOUS, row.worse_than)]
     if found:
         pytest.fail("\n".join(found), pytrace=False)
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("release", REGRESSIONS)
-def test_the_comparison_finds_each_known_regression(work, stores, reference, release, mode):
-    cases = [case for case in chosen(CASES + NEIGHBOUR_CASES, REGRESSIONS[release]) if case.mode == mode]
-    outcomes = run_on_release(release, work, stores, reference, cases)
-    assert outcomes and [str(outcome) for outcome in outcomes.values() if not outcome.faults] == []
+@pytest.mark.parametrize("name", PLANTED)
+def test_the_comparison_finds_each_planted_fault(work, stores, reference, name):
+    fault, patterns = PLANTED[name]
+    cases = chosen(chosen(CASES + NEIGHBOUR_CASES, REGRESSIONS), patterns)
+    with planted(work, fault) as zc:
+        outcomes = [outcome for mode in MODES if (batch := [case for case in cases if case.mode == mode])
+                    for outcome in run_comparably(zc, stores, reference, batch).values()]
+    assert outcomes and [str(outcome) for outcome in outcomes if not outcome.faults] == []
 
 
 @pytest.fixture(name="run_sequence")
@@ -220,7 +235,7 @@ def run_sequence_fixture(stores, new_bucket):
     server = stores.get("versitygw")
 
     def run(zc, seed):
-        return SequenceRun(zc, server, new_bucket(server), draw(seed), release_binary(RELEASE_0_9)).faults()
+        return SequenceRun(zc, server, new_bucket(server), draw(seed), release_binary(PREVIOUS)).faults()
 
     return run
 
@@ -247,23 +262,11 @@ def test_the_sequences_of_the_gate_have_each_event():
 
 
 @pytest.mark.nightly
-def test_the_sequences_of_the_gate_find_the_faults_of_release_0_9(work, run_sequence):
-    zc = Zcache(release_binary(RELEASE_0_9), os.path.join(work, RELEASE_0_9))
-    try:
-        found = [(seed, job, fault) for seed in GATE_SEQUENCES for job, fault in run_sequence(zc, seed)]
-    finally:
-        zc.finish()
-    # A running mount adds its frozen source again before each job that follows another client's change.
-    seeds = {
-        "a frozen source that is added again has its old listing":
-            {seed for seed, job, fault in found if fault.kind == "stale" and fault.key.startswith("set/")
-             and job.sources == "training" and not job.events & NEW_MOUNT},
-        "a kept listing lacks the node's own save":
-            {seed for seed, _, fault in found if fault.kind == "own_change_missing"},
-        "a job at another mount point downloads the data again":
-            {seed for seed, job, fault in found if fault.kind == "downloaded_again" and "other_point" in job.events}}
-    print(seeds)
-    assert all(seeds.values()), seeds
+@pytest.mark.parametrize("name", PLANTED_IN_SEQUENCES)
+def test_the_sequences_of_the_gate_find_each_planted_fault(work, run_sequence, name):
+    fault, kind = PLANTED_IN_SEQUENCES[name]
+    with planted(work, fault) as zc:
+        assert any(found.kind == kind for seed in GATE_SEQUENCES for _, found in run_sequence(zc, seed))
 
 
 def compare_separate_mounts(zc, request, kind, options, steps, with_scanner):

@@ -18,31 +18,26 @@ from support.differential.cases import MODES
 from support.differential.enumeration import FaultLab, pairs_of
 from support.differential.small_programs import SMALL_PROGRAMS
 from support.differential.trees import matches
-from support.releases import RELEASE_0_8, RELEASE_0_9, release_binary
+from support.planted import Fault, planted
 from support.seeds import seed_or
-from support.zcache import Zcache
 
 pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800)]
 
 DIFFERS, EARLY_MARKER = "but the store differs", "without its data"
-# (program, fault, ...) -> the violation that the release shows in some of these cases
-FAULTS_OF_0_8 = {
-    ("sqlite_rebuild", "cache"): DIFFERS,
-    ("careless_update", "outage"): DIFFERS,
-    ("careless_large_update", "cache"): DIFFERS,
-    ("large_mapping", "cache"): DIFFERS,
-    ("careless_save", "cache"): DIFFERS,
-    ("move_files", "refusal"): DIFFERS,
-    ("move_directory", "refusal"): DIFFERS,
-    ("careless_marker", "blackout"): EARLY_MARKER,
-    ("careless_pointer", "refusal"): EARLY_MARKER,
-    ("careless_probe", "refusal"): "is left to the next job",
+LOSSES = "data/staging/losses/changes.c"
+# name -> a fault, the violation that it causes, and (program, fault) of cases that show it
+PLANTED = {
+    "silent-lost-write": (Fault(LOSSES, "    losses_note(s, src, path, kind);", ""), DIFFERS,
+                          {("careless_update", "outage"), ("careless_large_update", "cache"),
+                           ("large_mapping", "cache")}),
+    "silent-undone-deletion": (Fault(LOSSES, "losses_note_deletion(s, src, path, attr, ZC_LOSS_DELETION);", ""),
+                               DIFFERS,
+                               {("move_files", "refusal"), ("move_directory", "refusal")}),
+    "unordered-retries": (Fault("data/staging/ordering/position.c", "f->order.held_change == f->seal.change &&",
+                                "false &&"), EARLY_MARKER,
+                          {("careless_pointer", "refusal")}),
 }
-FAULTS_OF_0_9 = {
-    ("careless_update", "outage"): "the advice has deleted",
-    ("reused_name", "refusal"): DIFFERS,
-    ("optional_cache", "denial", "outage"): "is stranded",
-}
+REGRESSIONS = {("optional_cache", "denial", "outage")}  # pairs of faults that a release has failed
 SAMPLED_PROGRAMS, SAMPLED_CASES, SAMPLED_MARKER_CASES, SAMPLED_PAIRS = 6, 24, 8, 4
 PAIRS_PER_PROGRAM = 20  # in `full`
 
@@ -91,7 +86,7 @@ def test_no_fault_loses_anything_silently(lab, mode):
 def test_no_pair_of_faults_loses_anything_silently(lab, mode):
     """Draws some pairs for each program, and adds those that have shown a fault."""
     rng, pairs = random.Random(seed_or(1)), chosen_cases(lab, mode, pairs_of)
-    drawn = {case for case in pairs if kind_of(case) in FAULTS_OF_0_9}
+    drawn = {case for case in pairs if kind_of(case) in REGRESSIONS}
     for name in SMALL_PROGRAMS:
         own = [case for case in pairs if case.program == name]
         drawn.update(rng.sample(own, min(len(own), PAIRS_PER_PROGRAM)))
@@ -99,15 +94,9 @@ def test_no_pair_of_faults_loses_anything_silently(lab, mode):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("release, known", [(RELEASE_0_8, FAULTS_OF_0_8), (RELEASE_0_9, FAULTS_OF_0_9)],
-                         ids=["0.8", "0.9"])
-def test_the_enumeration_finds_the_faults_of_a_release(work, stores, release, known):
-    zc = Zcache(release_binary(release), os.path.join(work, release))
-    try:
-        with FaultLab(zc, stores.get("versitygw")) as lab:
-            cases = lab.cases("default", {kind[0] for kind in known})
-            runs = lab.run([case for case in cases + pairs_of(cases) if kind_of(case) in known])
-    finally:
-        zc.finish()
-    print(*(f"{run.case}: {run.faults}" for run in runs if run.faults), sep="\n")
-    assert {kind_of(run.case) for run in runs if known[kind_of(run.case)] in str(run.faults)} == set(known)
+@pytest.mark.parametrize("name", PLANTED)
+def test_the_enumeration_finds_each_planted_fault(work, stores, name):
+    fault, violation, kinds = PLANTED[name]
+    with planted(work, fault) as zc, FaultLab(zc, stores.get("versitygw")) as lab:
+        runs = lab.run([case for case in lab.cases("default", {kind[0] for kind in kinds}) if kind_of(case) in kinds])
+    assert {kind_of(run.case) for run in runs if violation in str(run.faults)} == kinds

@@ -14,7 +14,7 @@ from support.data import files_below
 from support.hub import PAGED, PAGED_FILES, PAGES, add_paged, hub_error, rate_limit
 from support.idle_clock import no_timer_of
 from support.keeper import end, keeper, kill, remount  # noqa: F401
-from support.releases import release_binary
+from support.releases import PREVIOUS, release_binary
 from support.upgrade import gone, upgrade
 from support.zcache import wait_for
 
@@ -128,27 +128,22 @@ def test_the_pages_of_a_listing_that_did_not_advance_are_not_continued(zc, hub):
 
 def test_a_mount_stays_readable_through_a_rollback_and_an_upgrade(zc, hub):
     m = zc.mount(PAGED, "--prefetch", "off", server=hub)
-    for name, program in ("01", release_binary("2b46af5d")), ("02", zc.binary):
+    for name, program in ("01", release_binary(PREVIOUS)), ("02", zc.binary):
         zc.ok("upgrade", "--program", program, m)
         gone(m.pid)
         m.pid = m.status()["pid"]
         assert m.read(name) == PAGED_FILES[name]
-    assert hub.pages == 3 * ONCE  # the older daemon cannot tell its successor that the cache has the listing
+    assert hub.pages == ONCE
 
 
 @pytest.mark.sanitized
 @pytest.mark.threads
-@pytest.mark.parametrize("predecessor", ["2b46af5d", "another token"])
-def test_the_old_daemon_serves_while_an_upgrade_must_list_again(zc, hub, monkeypatch, tmp_path, predecessor):
+def test_the_old_daemon_serves_while_an_upgrade_must_list_again(zc, hub, tmp_path):
     token = tmp_path / "token"
     hub.tokens.update(["first", "second"])
     token.write_text("first")
-    with monkeypatch.context() as patch:
-        if predecessor != "another token":
-            patch.setattr(zc, "binary", release_binary(predecessor))
-        m = zc.mount(PAGED, "--prefetch", "off", "--hf-token", token, server=hub)
-    if predecessor == "another token":
-        token.write_text("second")
+    m = zc.mount(PAGED, "--prefetch", "off", "--hf-token", token, server=hub)
+    token.write_text("second")
     hub.filter = lambda request: request.page == 0 and hub_error(403)
     zc.fails("upgrade", "--program", zc.binary, m, words="Refused")
 

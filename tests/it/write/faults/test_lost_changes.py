@@ -11,12 +11,11 @@ from pathlib import Path
 
 import pytest
 from servers.filterproxy import Rejection
-from support.advice import advised_commands
 from support.data import MIB
 from support.losses import denying, give_up, lose_write, lost, upgrade_to
 from support.recorded_bucket import BUSY, DEFERRED, DENIED, recorded_bucket, staged_files  # noqa: F401
-from support.releases import RELEASE_0_8, RELEASE_0_9, release_binary
-from support.zcache import HANG_S, Zcache, wait_for
+from support.releases import PREVIOUS, release_binary
+from support.zcache import HANG_S, wait_for
 
 pytestmark = pytest.mark.nightly
 
@@ -64,20 +63,6 @@ def test_a_lost_change_fails_zcache_run(zc, bucket):
     with denying(bucket, "DeleteObject"):
         zc.fails("run", "--writable", "--cache-dir", cache, f"s3://{bucket.name}", point, "--",
                  "mv", f"{point}/train/a", f"{point}/a", env=bucket.proxy.env(), words="'train/a'", status=74)
-
-
-def test_lost_changes_fail_the_unmount_across_a_rollback_and_an_upgrade(zc, bucket):
-    for name in "labels", "sample":
-        bucket.put(name, b"old")
-    m = bucket.mount("--prefetch", "off")
-    lose_write(bucket, m, "labels")
-    with denying(bucket, "DeleteObject"):
-        sh(m, "mv sample moved")
-    upgrade_to(m, bucket, release_binary(RELEASE_0_8))
-    assert m.status()["fuse"]["lost_mappings"] == 1 and lost(m, "undone_deletions") == ["sample"]
-    upgrade_to(m, bucket, zc.binary)
-    zc.fails("umount", m, words=["changes to 1 mapped file were lost", "'sample'"], status=1)
-    m.ended()
 
 
 # A file's directory -> (a command in that directory, the path that is reported afterwards)
@@ -148,16 +133,14 @@ def test_the_advised_commands_give_up_lost_changes_without_a_request(zc, bucket)
     assert not bucket.keys_of("PutObject", "CopyObject", "DeleteObject")
 
 
-def test_the_lost_changes_of_release_0_9_can_be_given_up_after_an_upgrade(zc, bucket):
+def test_the_lost_changes_of_the_previous_release_can_be_given_up_after_an_upgrade(zc, bucket):
     for name in "labels", "sample":
         bucket.put(name, b"old")
     m = bucket.mount("--prefetch", "off")
-    upgrade_to(m, bucket, release_binary(RELEASE_0_9))
+    upgrade_to(m, bucket, release_binary(PREVIOUS))
     lose_write(bucket, m, "labels")
     with denying(bucket, "DeleteObject"):
         sh(m, "mv sample moved")
-    advice = zc.ok("staged", "list", m).stderr
-    assert "unmount" in advice and not list(advised_commands(advice, zc.work))
     upgrade_to(m, bucket, zc.binary)
     assert lost(m) == ["labels"] and lost(m, "undone_deletions") == ["sample"]
     give_up(m)
@@ -165,14 +148,14 @@ def test_the_lost_changes_of_release_0_9_can_be_given_up_after_an_upgrade(zc, bu
 
 
 @pytest.mark.parametrize("end", ["release", "upgrade"])
-def test_release_0_9_keeps_the_lost_changes_of_this_build(zc, bucket, end):
+def test_the_previous_release_keeps_the_lost_changes_of_this_build(zc, bucket, end):
     for name in "labels", "sample":
         bucket.put(name, b"old")
     m = bucket.mount("--prefetch", "off")
     lose_write(bucket, m, "labels")
     with denying(bucket, "DeleteObject"):
         sh(m, "mv sample moved")
-    upgrade_to(m, bucket, release_binary(RELEASE_0_9))
+    upgrade_to(m, bucket, release_binary(PREVIOUS))
     if end == "upgrade":
         upgrade_to(m, bucket, zc.binary)
     assert lost(m) == ["labels"] and lost(m, "undone_deletions") == ["sample"]
@@ -279,19 +262,16 @@ def test_no_retry_publishes_a_marker_before_its_data(zc, bucket, rejection, retr
 
 
 @pytest.mark.parametrize("options", [[], ["--write-back"]], ids=["default", "write-back"])
-@pytest.mark.parametrize("release", [None, RELEASE_0_8])
-def test_a_rejected_probe_fails_one_unmount(zc, bucket, options, release):
+def test_a_rejected_probe_fails_one_unmount(zc, bucket, options):
     point, cache = zc.place()
     bucket.rejections["probe"] = DENIED
     statuses = []
     for number in range(3):
-        earlier = release and number == 0
-        user = Zcache(release_binary(release), zc.work) if earlier else zc
-        m = user.mount(f"s3://{bucket.name}", "--writable", *options, server=bucket.proxy, point=point, cache=cache)
+        m = bucket.mount(*options, point=point, cache=cache)
         sh(m, f"echo 1 > result-{number}" if number else ": > probe")
         statuses.append(zc.run("umount", m).returncode)
         m.over = True
-    assert statuses == [1, 1 if release else 0, 0] and sorted(bucket.contents()) == ["result-1", "result-2"]
+    assert statuses == [1, 0, 0] and sorted(bucket.contents()) == ["result-1", "result-2"]
 
 
 def test_a_deletion_retries_the_failed_saves_that_its_obstacle_follows(bucket):

@@ -3,7 +3,6 @@
 """zcache.background_saver, with stores that stall or fail and jobs that are interrupted."""
 
 import contextlib
-import copy
 import errno
 import fcntl
 import io
@@ -26,7 +25,7 @@ from support.guides import Guide
 from support.machine import require
 from support.paths import ROOT, libraries_of, python_of
 from support.recorded_bucket import BUSY, DENIED, recorded_bucket  # noqa: F401
-from support.releases import RELEASE_0_9, release_binary, release_files
+from support.releases import RELEASE_0_9, release_files
 from support.zcache import HANG_S, wait_for
 
 sys.path.insert(0, f"{ROOT}/python/src")
@@ -534,14 +533,13 @@ with background_saver(sys.argv[1], write) as save:
 @pytest.mark.parametrize("next_number", [3, 4])
 def test_a_job_continues_the_checkpoints_of_release_0_9_and_back(zc, bucket, next_number):
     def run_release(*numbers):
-        m = old.mount(f"s3://{bucket.name}", "--writable", server=bucket.proxy)
+        m = bucket.mount()
         job = subprocess.run([sys.executable, "-c", JOB_OF_A_RELEASE, m.join("run"), *map(str, numbers)],
                              env={**zc.env, "PYTHONPATH": package}, capture_output=True, text=True, check=False)
         assert job.stderr.endswith("MemoryError\n") and m.umount().returncode == 0, job.stderr
         return job.stdout.strip().removeprefix(m.path + "/")
 
-    old, package = copy.copy(zc), release_files(RELEASE_0_9, "python/src", zc.work)
-    old.binary, old.place = release_binary(RELEASE_0_9), zc.place
+    package = release_files(RELEASE_0_9, "python/src", zc.work)
     assert run_release(1, 2, 3) == "None" and list(bucket.contents()) == [key(1), key(2), key(3) + ".tmp"]
     m = bucket.mount()
     newest = newest_checkpoint(m.join("run"))

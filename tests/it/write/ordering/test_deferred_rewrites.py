@@ -23,10 +23,9 @@ from support.recorded_bucket import (
     save_in_place,
     staged_files,
 )
-from support.releases import release_binary
 from support.seeds import seed_or
 from support.upgrade import upgrade
-from support.zcache import Zcache, wait_for
+from support.zcache import wait_for
 
 pytestmark = [pytest.mark.sanitized, pytest.mark.usefixtures("idle_clock")]
 
@@ -503,24 +502,3 @@ def test_recovery_without_upload_marks_mistakes_no_earlier_save_for_a_conflict(z
         wait_until_all_fail(m)
         assert (store / "latest").read_text() == step and m.read("latest") == b"3"
     assert not staged_files(m)
-
-
-def test_an_earlier_release_recovers_the_newest_save(work, bucket):
-    m = bucket.mount(*DEFERRED)
-    bucket.rejections["run/progress"] = DENIED
-    run_steps(m, "run", "w")
-    first = staged_files(m)["run/progress"]["id"]
-    run_steps(m, "run", "Aw")
-    wait_until_all_fail(m)
-    m.zc.fails("staged", "retry", m, first, words="denied", status=1)  # updates the record of the first save
-    m.kill()
-    bucket.rejections.clear()
-    release = Zcache(release_binary("2b46af5d"), os.path.join(work, "release"))
-    try:
-        m = release.mount(f"s3://{bucket.name}", "--writable", server=bucket.proxy, point=m.path, cache=m.cache)
-        assert drop_fragments(m) == ["run/progress"] and bucket.contents()["run/progress"] == bytes(2)
-        m.kill()
-    finally:
-        release.finish()
-    # This build removes the leftover ID.kept, which would fail the check of the unmounted cache.
-    assert bucket.mount(point=m.path, cache=m.cache).umount().returncode == 0

@@ -32,7 +32,7 @@ from support.recorded_bucket import (
     save_in_place,
     staged_files,
 )
-from support.releases import release_binary
+from support.releases import PREVIOUS, release_binary
 from support.upgrade import upgrade
 from support.zcache import wait_for
 
@@ -179,13 +179,12 @@ def test_a_change_within_the_minute_fails_although_the_retry_outlasts_it(zc, buc
         assert set(bucket.contents()) == {"in/rows", "out/old"}
 
 
-@pytest.mark.parametrize("release", [pytest.param("96df7a11", marks=pytest.mark.full), "2b46af5d"])
-def test_a_rejection_under_an_earlier_release_holds_back_only_its_directory(zc, bucket, monkeypatch, release):
+def test_a_rejection_under_the_previous_release_holds_back_only_its_directory(zc, bucket, monkeypatch):
     files = ["run/old", "datasets/train"]
     for key in files:
         bucket.put(key, key.encode())
     with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(release))
+        patch.setattr(zc, "binary", release_binary(PREVIOUS))
         m = bucket.mount()
     with rejecting(bucket, m, "datasets/index"):
         assert error_of(save_in_place, m.join("datasets/index"), b"new") == errno.EACCES

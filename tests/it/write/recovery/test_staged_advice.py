@@ -4,7 +4,6 @@
 One mount has a file for each history, so that the advice for one must also spare the others."""
 
 import contextlib
-import copy
 import json
 import os
 import re
@@ -17,11 +16,9 @@ from support.advice import advised_commands
 from support.data import MIB
 from support.fragments import preempt
 from support.recorded_bucket import BUSY, DENIED, recorded_bucket, staged_files  # noqa: F401
-from support.releases import release_binary
 from support.zcache import wait_for
 
 nightly = pytest.mark.nightly
-RELEASE_0_7 = "6f89fe6b"  # the last one whose daemon does not classify its files
 OLD, NEW, LATER, HALF = b"\0old", b"\0new", b"\0later", b"\0ha"
 
 
@@ -58,8 +55,8 @@ def follow_listings(bucket, place):
 class Scene:
     """Each method leaves a staged file, and notes its state and the last complete save of its path."""
 
-    def __init__(self, bucket, *options, zc=None):
-        self.bucket, self.options, self.zc = bucket, options, zc or bucket.zc
+    def __init__(self, bucket, *options):
+        self.bucket, self.options, self.zc = bucket, options, bucket.zc
         self.point, self.cache = bucket.zc.place()
         self.states, self.saves = [], {}
         self.mount()
@@ -223,19 +220,6 @@ def test_the_advice_drops_a_fragment_that_exceeds_the_cache(bucket, mounted):
     else:
         scene.crashed("large", bytes(80 * MIB), "lost")
     assert scene.check(scene.m if mounted else scene.directory()) == []
-
-
-@nightly
-def test_the_advice_suits_a_daemon_that_does_not_classify(zc, bucket):
-    old = copy.copy(zc)
-    old.binary = release_binary(RELEASE_0_7)
-    scene = Scene(bucket, zc=old)
-    scene.crashed("crashed")
-    scene.mount()
-    scene.rejected("rejected")
-    scene.conflicting("conflicting")
-    zc.fails("staged", "retry", scene.m, words="only by ID", status=1)
-    assert sorted(scene.check(scene.m)) == [HALF, OLD + NEW]
 
 
 @nightly

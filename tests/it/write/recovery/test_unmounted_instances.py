@@ -14,13 +14,12 @@ from pathlib import Path
 
 import pytest
 from support.paths import ROOT
-from support.releases import release_binary
+from support.releases import PREVIOUS, release_binary
 from support.sources import FileStore, HdfsStore, S3Store
 from support.users import AS_USER, USER, open_place  # noqa: F401
 from support.zcache import HANG_S, Failed, alive, wait_for
 
 nightly = pytest.mark.nightly
-RELEASE_0_6 = "6103374a"  # the last one that records no origin
 DATA = b"the only copy"
 
 
@@ -284,16 +283,13 @@ def test_the_upload_has_the_options_of_the_mount_and_no_secret_is_recorded(job, 
 
 
 @nightly
-@pytest.mark.parametrize("release", [None, RELEASE_0_6])
 @pytest.mark.parametrize("several", [False, True])
-def test_files_without_a_recorded_origin_can_be_uploaded(job, several, release):
+def test_files_without_a_recorded_origin_can_be_uploaded(job, several):
     """Records name the credential options of a source below the root. For the root, the user adds them."""
-    env, old = job.profile("ml"), copy.copy(job.zc)
-    old.binary = release_binary(release) if release else job.zc.binary
+    env = job.profile("ml")
     source, name = (job.several, "out/final.pt") if several else (job.source, "final.pt")
-    job.strand(job.mount("--writable", "--write-back", "--profile", "ml", source=source, env=env, zc=old), name)
-    if not release:
-        job.forget_origin()
+    job.strand(job.mount("--writable", "--write-back", "--profile", "ml", source=source, env=env), name)
+    job.forget_origin()
     report = job.zc.ok("staged", "list", "--cache-dir", job.cache).stdout
     assert "options of the mount are not recorded" in report
     if not several:
@@ -464,7 +460,7 @@ def test_a_refused_file_is_uploaded_only_if_its_writer_has_closed_it(job, then):
 @nightly
 def test_the_previous_release_reads_the_record_of_a_failed_save(job):
     old = copy.copy(job.zc)
-    old.binary = release_binary(RELEASE_0_6)
+    old.binary = release_binary(PREVIOUS)
     job.strand(job.mount("--writable"), "final.pt")
     mount = job.mount("--writable", zc=old)
     [file] = job.listing(mount)["files"]
@@ -551,16 +547,6 @@ def test_an_interrupted_rename_is_reported_and_finished(job, finish):
     succeeds(job.paste(report) if finish == "retry" else job.zc.run("umount", job.mount("--writable")))
     assert {name: data for name, data in job.stored().items() if name != "new/"} == {"new/a": DATA, "new/b": DATA}
     job.zc.ok(*check)
-
-
-@nightly
-def test_the_check_sees_the_files_behind_a_read_only_mount_of_the_previous_release(job):
-    old = copy.copy(job.zc)
-    old.binary = release_binary(RELEASE_0_6)
-    job.strand(job.mount("--writable"), "final.pt")
-    reader = job.mount(zc=old)
-    assert "has all files" not in job.zc.fails("staged", "list", "--check", reader, words="in use by").stdout
-    job.zc.ok("umount", reader)
 
 
 @nightly
