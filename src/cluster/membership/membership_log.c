@@ -5,6 +5,7 @@
 #include "base/plural.h"
 
 #include <arpa/inet.h>
+#include <stdio.h>
 #include <string.h>
 
 enum news_kind { NEWS_JOINED, NEWS_LEFT, NEWS_DIED };
@@ -143,6 +144,38 @@ static void news_log_incompatible(struct cluster_news *news, const struct zc_clu
                                                   : "a version of zcache with another protocol");
 }
 
+static void news_describe_old(const struct zc_cluster_member *m, char line[ZC_CLUSTER_LINE])
+{
+    char address[INET6_ADDRSTRLEN];
+    snprintf(line, ZC_CLUSTER_LINE,
+             "node %.64s (%s) runs a release before " ZC_OLDEST_RELEASE ", and gets no data or "
+             "change notices from this node: upgrade it to " ZC_OLDEST_RELEASE
+             " first, or mount it "
+             "again with this release",
+             m->node.name, news_address(&m->node, address));
+}
+
+bool cluster_news_find_old(const struct zc_cluster_member *members, unsigned n,
+                           char line[ZC_CLUSTER_LINE])
+{
+    for (unsigned i = 0; i < n; i++) {
+        if (members[i].standing == ZC_CLUSTER_OLD_RELEASE) {
+            news_describe_old(&members[i], line);
+            return true;
+        }
+    }
+    return false;
+}
+
+static void news_log_old(struct cluster_news *news, const struct zc_cluster_member *m,
+                         int64_t now_ns)
+{
+    char line[ZC_CLUSTER_LINE];
+    news_describe_old(m, line);
+    if (news_may_log(news, now_ns))
+        zc_warn("cluster: %s", line);
+}
+
 static void news_member(struct cluster_news *news, const struct zc_cluster_member *was,
                         const struct zc_cluster_member *is, const struct cluster_reading *now,
                         int64_t now_ns)
@@ -162,6 +195,9 @@ static void news_member(struct cluster_news *news, const struct zc_cluster_membe
     } else if (is && !was && is->state <= ZC_CLUSTER_SUSPECT &&
                (is->standing == ZC_CLUSTER_FOREIGN || is->standing == ZC_CLUSTER_OTHER_VERSION)) {
         news_log_incompatible(news, is, now_ns);
+    } else if (is && is->standing == ZC_CLUSTER_OLD_RELEASE &&
+               (!was || was->standing != is->standing)) {
+        news_log_old(news, is, now_ns);
     } else if (news_is_in(is) && is->node.suspect && !was->node.suspect) {
         zc_debug("cluster: node %s is silent and may be dead", is->node.name);
     }

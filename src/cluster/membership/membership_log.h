@@ -27,6 +27,9 @@ struct cluster_news {
  * returns them. */
 void cluster_news_read(struct cluster_news *news, const struct zc_cluster_member *before,
                        unsigned n_before, const struct cluster_reading *now, int64_t now_ns);
+/* Returns true, with a message about the first one, if a member runs a release that is too old. */
+bool cluster_news_find_old(const struct zc_cluster_member *members, unsigned n,
+                           char line[ZC_CLUSTER_LINE]);
 /* Logs the summary of suppressed changes if the rate limit allows it. Call it periodically. */
 void cluster_news_flush(struct cluster_news *news, int64_t now_ns);
 

@@ -7,8 +7,7 @@
  *
  * The probe is the call "hello" {"from": ID}. The response is {"sources": [identity...], "nodes":
  * N, "ring": HEX, "trouble": TEXT}: the responder's sources, its view of the ring, and any problem
- * that it has in reaching the caller's data port. An earlier release rejects the call, which still
- * proves that it is reachable.
+ * that it has in reaching the caller's data port. A node that rejects the call is still reachable.
  */
 #ifndef ZC_FLEET_CONNECTIVITY_H
 #define ZC_FLEET_CONNECTIVITY_H

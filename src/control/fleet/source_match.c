@@ -120,7 +120,7 @@ static int shown_divide(const struct shown *s, struct zc_cluster *cluster,
         if (!shown_all_there(s, to[i].reply)) {
             absent = true;
             r = zc_division_add_absent(division, &to[i].node);
-        } else if (zc_json_flag(to[i].reply, "divides")) {
+        } else if (to[i].reply) {
             substitutes = true;
             r = zc_division_add_substitute(division, &to[i].node);
         }
@@ -143,7 +143,7 @@ int zc_shown_warm_bodies(const struct zc_calls *calls, struct zc_vfs *v, const c
     if (r == 0)
         r = shown_divide(&s, calls->cluster, to, n_to, division);
     for (size_t i = 0; i < n_to && r == 0; i++) {
-        json_t *its_division = zc_json_flag(to[i].reply, "divides") ? *division : NULL;
+        json_t *its_division = to[i].reply ? *division : NULL;
         if (shown_all_there(&s, to[i].reply))
             to[i].body = shown_body(&s, to[i].reply, parallel, its_division);
     }

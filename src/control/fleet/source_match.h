@@ -6,8 +6,8 @@
  *
  *     shows {"sources": [{"at","source"}...]} -> {"shows": [true or false...], "divides": true}
  *
- * "source" is a source's identity. A release that does not support this call is assumed to have the
- * same sources. "divides" announces support for the divisions of warm_share.h.
+ * "source" is a source's identity. A node that does not answer is assumed to have the same sources.
+ * Release 0.10.0 sends the divisions of warm_share.h only to nodes that say "divides".
  */
 #ifndef ZC_FLEET_SOURCE_MATCH_H
 #define ZC_FLEET_SOURCE_MATCH_H

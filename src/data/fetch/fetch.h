@@ -316,8 +316,7 @@ static inline void zc_peering_set_origin(struct zc_peering *p, bool peer)
     if (atomic_exchange(&p->peer, peer) != peer && p->origin_changed)
         p->origin_changed(p);
 }
-/* Returns the open source with this identity, or NULL. The legacy identity
- * (zc_fetch_src_set_legacy_identity) matches too, because peers of an earlier release use it. */
+/* Returns the open source with this identity, or NULL. */
 struct zc_fetch_src *zc_fetch_src_find(struct zc_fetch *f, const char *identity);
 /* Like zc_fetch_src_find, but for a source that may download on behalf of a peer with this
  * principal. */

@@ -21,8 +21,7 @@ static struct zc_fetch_src *node_find(struct zc_fetch *f, const char *identity,
     struct zc_fetch_src *found = NULL;
     pthread_mutex_lock(&f->lock);
     zc_list_each (struct zc_fetch_src, s, &f->srcs, link) {
-        bool named = strcmp(s->identity, identity) == 0 ||
-                     (s->legacy_identity && strcmp(s->legacy_identity, identity) == 0);
+        bool named = strcmp(s->identity, identity) == 0;
         if (!found && !s->closed && named && (!principal || node_downloads_for(s, *principal)))
             found = s;
     }

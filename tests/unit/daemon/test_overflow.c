@@ -211,9 +211,8 @@ static void a_pull_that_does_not_fit_is_queued_by_the_next_request(void **state)
     static struct zc_peer p = {
         .placement = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER}};
     const unsigned limit = PEER_HOLDERS_MAX;
-    struct zc_cluster_node nodes[] = {
-        {.id = {1}, .nominal = 100, .weight = 100, .is_self = true},
-        {.id = {2}, .nominal = 100, .features = ZC_FEATURE_PLACEMENT}};
+    struct zc_cluster_node nodes[] = {{.id = {1}, .nominal = 100, .weight = 100, .is_self = true},
+                                      {.id = {2}, .nominal = 100}};
     const struct zc_fetch_file file = {"path", "v", 1};
     const struct zc_objid id = ct_id(1, file.size);
     const struct zc_cache_config cfg = ct_config(*state);

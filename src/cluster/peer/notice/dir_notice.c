@@ -4,9 +4,9 @@
  * directory, and the announcement of a time that an application or a rename has set.
  *
  * A writer states when it changed a directory's names, or that it changed none. Its statement is a
- * directory record of backend/shared_mtimes.h. Releases up to 0.6.0 make none, and neither does a
- * gateway whose write may have created parent directories. Their writes count as creations, at the
- * time of the file, on a node that does not know the name.
+ * directory record of backend/shared_mtimes.h. A gateway makes none if its write may have created
+ * parent directories. That write counts as a creation, at the time of the file, on a node that does
+ * not know the name.
  */
 #include "backend/attrs/table.h"
 #include "backend/shared_mtimes.h"

@@ -7,15 +7,14 @@
  *
  * The body has one record per change: a letter ('n', 'f' or 't'; see enum zc_changed), the source's
  * identity, a NUL, the path and a NUL. An empty identity repeats that of the previous record. The
- * response is 200, or 404 from a release that does not support notices.
+ * response is 200.
  *
  * A rename adds a record that lets open files follow it: 'n', the source's identity, a newline, the
- * old path, a NUL, the new path and a NUL. A release that does not know this form sees an unknown
- * source and ignores the record.
+ * old path, a NUL, the new path and a NUL.
  *
  * A written file adds a record with its modification time: 'n', PEER_NOTICE_MTIME, a NUL, the text
- * of backend/shared_mtimes.h and a NUL. Earlier releases take it for a rename in an unknown source,
- * which they relay and ignore. A failed request or a change of attributes adds an empty record.
+ * of backend/shared_mtimes.h and a NUL. A failed request or a change of attributes adds an empty
+ * record.
  *
  * A record of the same form states when the writer changed the names of a directory (dir_notice.c).
  * A notice has only the latest one for each directory.

@@ -36,7 +36,7 @@ static bool departure_add_owner(void *user, const struct peer_holder *record)
     return d->n + 1 >= zc_cluster_count(d->p->cfg.cluster) || zc_now_ns() >= d->until_ns;
 }
 
-/* Returns true if the owner is still pulling. Earlier releases refuse the call. */
+/* Returns true if the owner is still pulling. */
 static bool departure_announce(struct departure *d, const struct zc_cluster_node *owner)
 {
     zc_autobuf struct zc_buf reply = {0};

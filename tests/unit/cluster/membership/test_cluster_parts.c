@@ -6,7 +6,7 @@
  */
 #include "cluster/membership/desc.h"
 #include "cluster/membership/id.h"
-#include "cluster/membership/members.h"
+#include "cluster/membership/membership_log.h"
 #include "cluster/membership/pace.h"
 #include "cluster/ring/ring.h"
 
@@ -135,6 +135,7 @@ static void gossip_init(struct gossip *g)
     memset(g, 0, sizeof(*g));
     for (unsigned i = 0; i < MANY; i++) {
         g->descs[i] = desc(i);
+        g->descs[i].features = ZC_FEATURES;
         snprintf(g->names[i], sizeof(g->names[i]), "gossip-%u", i);
         g->seen[i] = (struct cluster_seen){.name = g->names[i],
                                            .ip = {10, 0, 0, (uint8_t)i},
@@ -216,6 +217,29 @@ static void test_members(void **state)
 
     g.seen[0].self = false;
     assert_int_equal(cluster_read(&x, g.seen, MANY, 3, &r), -EINVAL);
+    cluster_indices_free(&x);
+}
+
+static void test_a_node_of_an_old_release_is_no_member(void **state)
+{
+    struct gossip g;
+    struct cluster_indices x = {0};
+    char line[ZC_CLUSTER_LINE];
+    gossip_init(&g);
+    g.descs[2].features = 0x3f; /* release 0.9.0 */
+    g.descs[3].features = 0xff; /* a later release */
+    struct cluster_reading r = gossip_read(&g, &x);
+    assert_int_equal(r.members[2].standing, ZC_CLUSTER_OLD_RELEASE);
+    assert_int_equal(r.view->n, MANY - 1);
+    assert_true(cluster_news_find_old(r.members, r.n, line));
+    assert_non_null(strstr(line, "node gpu-2 (10.0.0.2) runs a release before 0.10.0"));
+    assert_non_null(strstr(line, "upgrade it to 0.10.0 first, or mount it again"));
+    cluster_reading_free(&r);
+
+    g.seen[2].state = ZC_CLUSTER_LEFT;
+    r = gossip_read(&g, &x);
+    assert_false(cluster_news_find_old(r.members, r.n, line));
+    cluster_reading_free(&r);
     cluster_indices_free(&x);
 }
 
@@ -347,6 +371,7 @@ int main(void)
         cmocka_unit_test(test_id),
         cmocka_unit_test(test_members),
         cmocka_unit_test(test_members_of_one_id),
+        cmocka_unit_test(test_a_node_of_an_old_release_is_no_member),
         cmocka_unit_test(test_members_past_all_indices),
         cmocka_unit_test(test_pace),
     };

@@ -120,11 +120,8 @@ static int setup(void **state)
     store_held = NULL;
     memset(nodes, 0, sizeof(nodes));
     for (unsigned i = 0; i < NODES; i++) {
-        members[i] = (struct zc_cluster_node){.id = {(uint8_t)(i + 1)},
-                                              .addr.in = loopback(),
-                                              .weight = 100,
-                                              .nominal = 100,
-                                              .features = ZC_FEATURE_METADATA};
+        members[i] = (struct zc_cluster_node){
+            .id = {(uint8_t)(i + 1)}, .addr.in = loopback(), .weight = 100, .nominal = 100};
     }
     set_views();
     for (unsigned i = 0; i < NODES; i++) {
@@ -225,11 +222,9 @@ static void the_relay_can_be_the_writer(void **state)
 
 static void the_writer_notifies_nodes_that_the_relay_omits(void **state)
 {
-    members[3].features = 0; /* an earlier release */
-    set_views();
     set_view(0, NODES - 1);
     expect_barriers(1, NODES);
-    assert_int_equal(nodes[1].peer->stats.notices_out, 2 * 3);
+    assert_int_equal(nodes[1].peer->stats.notices_out, 2 * 2);
 }
 
 static void an_exited_relay_is_replaced(void **state)

@@ -264,17 +264,6 @@ static void a_late_node_delays_only_the_first_change(void **state)
     peer_notice_clear(&n);
 }
 
-/* A node of an earlier release responds with 404 and then gets no notices for a minute. */
-static void a_node_that_responds_with_404_gets_no_further_notices(void **state)
-{
-    struct pt_world *w = *state;
-    w->fakes[1].mode = FAKE_ABSENT;
-    for (unsigned i = 0; i < 5; i++)
-        change(w, "x");
-    assert_int_equal(w->fakes[1].notices, 1);
-    wait_for_notices(&w->fakes[2], 2);
-}
-
 /* A restarted node no longer counts as late, so the first change after the restart reaches it
  * immediately. */
 static void a_restarted_node_is_notified_immediately(void **state)
@@ -395,19 +384,6 @@ static void a_joining_node_receives_the_changes_of_all_sources(void **state)
     assert_int_equal(w->fakes[2].changes, SOURCES);
 }
 
-static void a_refresh_names_all_sources(void **state)
-{
-    struct pt_world *w = *state;
-    struct zc_peer_change changes[SOURCES];
-    struct zc_cluster_node to;
-    struct zc_error err;
-    for (unsigned i = 0; i < SOURCES; i++)
-        changes[i] = change_of_source(i);
-    assert_true(zc_cluster_find(w->cluster, (uint8_t[ZC_NODE_ID]){1}, &to));
-    assert_int_equal(zc_peer_notify(w->peer, &to, changes, SOURCES, 60000, &err), 0);
-    assert_int_equal(w->fakes[1].changes, SOURCES);
-}
-
 struct timer_count {
     struct zc_net *net;
     atomic_int n; /* -1 until the loop has counted */
@@ -519,11 +495,9 @@ int main(void)
         PT_TEST(a_change_sends_one_notice_to_each_peer),
         PT_TEST(a_change_waits_for_a_busy_node),
         PT_TEST(a_late_node_delays_only_the_first_change),
-        PT_TEST(a_node_that_responds_with_404_gets_no_further_notices),
         PT_TEST(a_notice_to_a_busy_node_is_resent),
         PT_TEST(many_changes_are_batched_into_few_notices),
         PT_TEST(a_joining_node_receives_the_changes_of_all_sources),
-        PT_TEST(a_refresh_names_all_sources),
         PT_TEST(superseded_timers_are_not_rearmed),
         PT_TEST(a_restarted_node_is_notified_immediately),
         PT_TEST(a_joining_node_receives_recent_changes),

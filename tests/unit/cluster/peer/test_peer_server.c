@@ -167,71 +167,6 @@ static int ask_part(struct pt_world *w, uint64_t off, uint64_t len, const char *
     return ask_target(w, target);
 }
 
-/* The bytes of an answer's chunks (RFC 9112, 7.1), in place. */
-static size_t unchunk(uint8_t *p)
-{
-    size_t n = 0, size;
-    uint8_t *from = p;
-    char *end;
-    while ((size = strtoul((char *)from, &end, 16)) > 0) {
-        memmove(p + n, end + 2, size);
-        from = (uint8_t *)end + 2 + size + 2;
-        n += size;
-    }
-    return n;
-}
-
-/* A node of the first release names the source as its endpoint was spelled: what it gets has sums
-   for that name. */
-static void test_server_knows_a_former_name(void **state)
-{
-    static const char former[] = "mem://test at http://s3/";
-    enum { LEN = 1000 };
-    struct pt_world *w = *state;
-    struct zc_fetch_src *src;
-    struct peer_frame f;
-    char target[1024], hex[ZC_DIGEST_HEX + 1];
-    static uint8_t answer[64 << 10];
-    assert_int_equal(zc_fetch_src_new(w->fetch, w->be, PT_IDENTITY, &src), 0);
-    assert_int_equal(zc_fetch_src_set_legacy_identity(src, former), 0);
-    w->fakes[1].mode = w->fakes[2].mode = FAKE_ABSENT;
-    pt_object(w, 1, 2);
-    struct zc_digest object = zc_objid_of(former, w->path, "v", PT_SIZE).id;
-    int n = snprintf(target, sizeof(target),
-                     "GET /v1/data?source=mem%%3A//test%%20at%%20http%%3A//s3/&path=%s&version=v"
-                     "&size=%llu&off=0&len=%d HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
-                     w->path, (unsigned long long)PT_SIZE, LEN);
-    for (int hit = 0; hit < 2; hit++) {
-        int fd = dial(w);
-        size_t got = 0;
-        ht_write(fd, target, (size_t)n);
-        for (ssize_t k; (k = recv(fd, answer + got, sizeof(answer) - 1 - got, 0)) > 0;)
-            got += (size_t)k;
-        close(fd);
-        answer[got] = 0;
-        uint8_t *body = (uint8_t *)strstr((char *)answer, "\r\n\r\n") + 4;
-        zc_digest_hex(hex, object);
-        assert_non_null(strstr((char *)answer, hex));
-        if (hit) {
-            struct zc_digest sum = zc_digest_of(CT_SEED, body, LEN);
-            zc_digest_hex(hex, peer_hit_checksum(sum, object, 0));
-            assert_non_null(strstr((char *)answer, hex));
-            break;
-        }
-        size_t left = unchunk(body);
-        do {
-            assert_true(left >= PEER_FRAME_HEAD);
-            assert_int_equal(peer_frame_load(body, &f), 0);
-            body += PEER_FRAME_HEAD;
-            left -= PEER_FRAME_HEAD;
-        } while (f.kind == PEER_FRAME_TICK);
-        assert_int_equal(f.len, LEN);
-        struct zc_digest sum = zc_digest_of(peer_frame_seed(object, 0), body, LEN);
-        assert_memory_equal(&sum, &f.sum, sizeof(sum));
-        usleep(500000); /* the chunk becomes whole */
-    }
-}
-
 /* What the disk has made of a chunk gets no sum that fits it, whatever part of it is asked for, and
    does not stay. */
 static void test_server_finds_flipped_bits(void **state)
@@ -481,7 +416,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PT_TEST(test_server_refuses),
         PT_TEST(test_server_refuses_what_cannot_be),
-        PT_TEST(test_server_knows_a_former_name),
         PT_TEST(test_server_gives),
         PT_TEST(test_server_finds_flipped_bits),
         PT_TEST(test_server_keeps_no_source),

@@ -185,8 +185,7 @@ static void another_source(void **state)
     bench_free(&b);
 }
 
-/* An earlier release rejects the probe, which still counts as reachable. */
-static void an_earlier_version(void **state)
+static void a_node_that_rejects_the_probe_is_reachable(void **state)
 {
     struct bench b;
     bench_new(&b, 2);
@@ -246,7 +245,8 @@ static void what_does_not_fit(void **state)
           "n2 (10.0.0.2:7947) sees 3 nodes, but this node sees 2");
     check(MEMBER("n2", "2", "127.0.0.1:7947", "in", SEES("2", "r", "s3://a")),
           "n2 (127.0.0.1:7947) advertises a loopback address: start it with --advertise");
-    check(MEMBER("n2", "2", "10.0.0.2:7947", "in", ",\"error\":\"node n2: timed out\""),
+    check(MEMBER("n2", "2", "10.0.0.2:7947", "in",
+                 ",\"error\":\"node n2: timed out\",\"reason\":\"timed out\""),
           "n2 (10.0.0.2:7947) does not answer: timed out");
     check(MEMBER("n2", "2", "10.0.0.2:7947", "in",
                  ",\"status\":{\"sees\":{\"nodes\":2,\"ring\":\"r\",\"sources\":[\"s3://a\"],"
@@ -356,7 +356,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_slow_node, log_begin, log_end),
         cmocka_unit_test_setup_teardown(another_key, log_begin, log_end),
         cmocka_unit_test_setup_teardown(another_source, log_begin, log_end),
-        cmocka_unit_test_setup_teardown(an_earlier_version, log_begin, log_end),
+        cmocka_unit_test_setup_teardown(a_node_that_rejects_the_probe_is_reachable, log_begin,
+                                        log_end),
         cmocka_unit_test(few_are_asked),
         cmocka_unit_test(what_does_not_fit),
         cmocka_unit_test(a_node_that_is_alone),

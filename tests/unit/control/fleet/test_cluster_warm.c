@@ -29,10 +29,10 @@ struct node {
     struct zc_backend *be;
     struct zc_cluster *cluster;
     struct zc_warm_jobs *jobs;
-    bool lacks_source, divides; /* its reply to "shows" */
-    bool dead;                  /* does not answer */
-    int misses;                 /* polls that it does not answer */
-    bool begins;                /* another daemon takes over at the next poll */
+    bool lacks_source; /* its reply to "shows" */
+    bool dead;         /* does not answer */
+    int misses;        /* polls that it does not answer */
+    bool begins;       /* another daemon takes over at the next poll */
 };
 
 struct world {
@@ -158,12 +158,10 @@ static int ask(void *user, const struct zc_cluster_node *to, const char *op, con
         node->jobs = zc_warm_jobs_new();
         node->begins = false;
     }
-    if (strcmp(op, "warm-start") == 0) {
+    if (strcmp(op, "warm-start") == 0)
         assert_false(node->lacks_source);
-        assert_true(node->divides || !json_object_get(req, "division"));
-    }
     if (strcmp(op, "shows") == 0)
-        v = json_pack("{s:[b] s:b}", "shows", !node->lacks_source, "divides", node->divides);
+        v = json_pack("{s:[b]}", "shows", !node->lacks_source);
     else if (strcmp(op, "warm-start") == 0)
         v = start_share(node, json_object_get(req, "division"), err);
     else if (strcmp(op, "warm-poll") == 0)
@@ -314,27 +312,15 @@ static uint64_t cached_bytes(struct node *n)
     return s.used_bytes;
 }
 
-static void warm_without_node_1(struct world *w)
+static void test_substitutes_warm_the_share_of_an_absent_node(void **state)
 {
+    struct world *w = *state;
     w->nodes[1].lacks_source = true;
     struct zc_warm_stats s = run(w);
     assert_string_equal(s.error, "");
     assert_int_equal(s.failed, 0);
     assert_int_equal(s.bytes_done, FILES * SMALL + BIG); /* each piece exactly once */
     assert_int_equal(cached_bytes(&w->nodes[1]), 0);
-}
-
-static void test_substitutes_warm_the_share_of_an_absent_node(void **state)
-{
-    struct world *w = *state;
-    for (unsigned i = 0; i < NODES; i++)
-        w->nodes[i].divides = true;
-    warm_without_node_1(w);
-}
-
-static void test_older_releases_are_not_substitutes(void **state)
-{
-    warm_without_node_1(*state);
 }
 
 static void test_malformed_divisions_are_refused(void **state)
@@ -407,7 +393,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_node_that_is_upgraded, setup, teardown),
         cmocka_unit_test_setup_teardown(test_substitutes_warm_the_share_of_an_absent_node, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(test_older_releases_are_not_substitutes, setup, teardown),
         cmocka_unit_test_setup_teardown(test_malformed_divisions_are_refused, setup, teardown),
         cmocka_unit_test_setup_teardown(test_jobs, setup, teardown),
         cmocka_unit_test_setup_teardown(test_too_many_jobs_are_refused, setup, teardown),
