@@ -330,8 +330,6 @@ static int daemon_start(struct zc_daemon *d, struct zc_error *err)
     if (r < 0)
         return r;
     r = zc_daemon_sources_open(d, err);
-    if (r == 0)
-        zc_rejoin_ask_predecessor(d);
     if (r == 0 && d->handover_fd)
         r = zc_successor_take(d, err);
     if (r == 0 && d->cfg->handover_fd && !d->handover_fd)

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The decoders of handover state: the tagged format, which is read with every kind of accessor, and
- * the untagged format of release 851bbc6. */
-#include "daemon/internal.h"
+/* The decoder of handover state, which is read with every kind of accessor. */
+#include "base/state.h"
 
 #include <string.h>
 #include <sys/mman.h>
@@ -48,11 +47,10 @@ static void read_record(struct zc_state *s)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct zc_state s;
-    int descriptor = -1;
     zc_autoclose int fd = memfd_create("state", MFD_CLOEXEC);
     if (write(fd, data, size) != (ssize_t)size)
         abort();
-    if (zc_state_load(&s, fd) == 0 || zc_legacy_record_load(&s, fd, &descriptor, 1) == 0)
+    if (zc_state_load(&s, fd) == 0)
         read_record(&s);
     zc_state_end(&s);
     return 0;

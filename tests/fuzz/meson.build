@@ -15,7 +15,7 @@ fuzz_targets = [
   ['units', [base_dep], 300000],
   ['digest', [base_dep], 1000000],
   ['redact', [base_dep], 300000],
-  ['state', [daemon_dep], 10000],
+  ['state', [base_dep], 10000],
   ['mountopts', [source_dep], 2000],
   ['config', [source_dep], 3000],
   ['mntinfo', [client_dep], 200000],

@@ -2,6 +2,7 @@
 /* The daemon's side of the keeper protocol, which cli/cmd_keep.c describes, and the messages that
  * carry a mount to a keeper or a new daemon. */
 #include "daemon/internal.h"
+#include "base/release.h"
 #include "daemon/frontend.h"
 
 #include "base/digest.h"
@@ -141,6 +142,10 @@ void zc_daemon_record_state(struct zc_daemon *d, struct zc_state *record, bool *
     ZC_STATE(record, "kernel_view", *view);
     zc_state_socket(record, "covered_root", root);
     ZC_STATE(record, "takeovers", d->takeovers);
+    if (record->loads)
+        ZC_STATE_CHARS(record, "release", d->inherited.release);
+    else
+        zc_state_text(record, "release", &(char *){(char *)zc_release_number()});
 }
 
 static int send_descriptors(int sock, const int *fds, size_t n)

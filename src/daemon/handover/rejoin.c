@@ -3,14 +3,10 @@
 #include "daemon/handover/rejoin.h"
 #include "daemon/cluster.h"
 
+#include "base/json.h"
 #include "cluster/gossip/member.h"
-#include "config/options/clusteropts.h"
-#include "control/client/client.h"
-#include "control/client/ctl_path.h"
 
 #include <string.h>
-
-#define REJOIN_STATUS_MS 1000
 
 /* Returns the addresses of some live members in a cluster's status, or NULL. The caller frees them.
  * The choice is random, so that the upgrade of many nodes does not load a few. */
@@ -31,24 +27,11 @@ static char *rejoin_select(const json_t *cluster)
     return taken ? zc_buf_steal(&text) : NULL;
 }
 
-void zc_rejoin_ask_predecessor(struct zc_daemon *d)
-{
-    if (!d->handover_fd || d->cfg->kept || !zc_cluster_wanted(&d->cfg->plan->o))
-        return;
-    zc_autofree char *socket = zc_ctl_choose(d->cfg->mountpoint, &(struct zc_error){0});
-    struct zc_call call = {.socket = socket, .path = "/v1/status", .timeout_ms = REJOIN_STATUS_MS};
-    zc_client_run(&call, 1, NULL, NULL);
-    d->known_members = rejoin_select(json_object_get(call.reply, "cluster"));
-    json_decref(call.reply);
-}
-
 void zc_rejoin_state(struct zc_daemon *d, struct zc_state *s)
 {
     json_auto_t *cluster = s->loads ? NULL : zc_daemon_cluster_json(d);
     zc_autofree char *members = rejoin_select(cluster);
     zc_state_text(s, "known_members", &members);
-    if (s->loads && members) {
-        free(d->known_members);
+    if (s->loads)
         d->known_members = zc_steal_ptr(&members);
-    }
 }

@@ -6,9 +6,6 @@
 
 #include "daemon/internal.h"
 
-/* Takes the members from the status of the daemon that is being upgraded, because the state of
- * earlier releases has none. Blocks for at most a second, while that daemon still serves. */
-void zc_rejoin_ask_predecessor(struct zc_daemon *d);
 /* Saves or loads the members. */
 void zc_rejoin_state(struct zc_daemon *d, struct zc_state *s);
 

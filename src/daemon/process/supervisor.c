@@ -18,7 +18,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#define SUPERVISOR_STDERR_MS 2000 /* a supervisor of an earlier release sends none */
+#define SUPERVISOR_STDERR_MS 2000 /* a supervisor that an upgrade has left running may send none */
 
 struct zc_supervisor {
     int sock;

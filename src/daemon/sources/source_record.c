@@ -120,18 +120,10 @@ static const struct zc_daemon_source *record_find_mounted(struct zc_daemon *d,
     return NULL;
 }
 
-/* A release that follows no redirects would reject --redirect-endpoints, and so lose the source. The
- * option is therefore stored in a member that such a release ignores. */
 static json_t *record_entry(const struct zc_daemon_source *s)
 {
-    static const char name[] = "redirect-endpoints";
-    json_auto_t *options = json_copy(s->added_options);
-    if (s->added_options && !json_equal(options, s->added_options))
-        return NULL;
-    json_object_del(options, name);
-    return json_pack("{s:{s:s s:s s:O*} s:{s:O*} s:o}", "request", "path", s->plan->at, "source",
-                     s->plan->text, "options", options, "more_options", name,
-                     json_object_get(s->added_options, name), "identity",
+    return json_pack("{s:{s:s s:s s:O*} s:o}", "request", "path", s->plan->at, "source",
+                     s->plan->text, "options", s->added_options, "identity",
                      zc_json_string(s->identity));
 }
 

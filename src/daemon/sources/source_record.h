@@ -5,12 +5,12 @@
  * and exists only while the sources differ from the plan, or one has a commit. Its format is JSON:
  *
  *     {"version": 1,
- *      "added": [{"request": {"path","source","options"}, "more_options": {...},
- *                 "identity": IDENTITY}...],
+ *      "added": [{"request": {"path","source","options"}, "identity": IDENTITY}...],
  *      "removed": [PATH...],
  *      "commits": [{"path","source","commit","listed_as"}...]}
  *
- * "request" is the body of the control request that added the source. Options name credentials only
+ * "request" is the body of the control request that added the source. Release 0.10.0 puts one of its
+ * options into a further member, "more_options". Options name credentials only
  * by profile or file, so the record holds no secrets. "removed" lists sources of the plan. Readers
  * ignore unknown members of the record and of its entries; "version" changes only if that would be
  * wrong. The file is replaced atomically. It is not synced, because no mount survives a reboot.

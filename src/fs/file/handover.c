@@ -50,8 +50,6 @@ static void handle_values(struct handle *h, struct zc_state *s)
     ZC_STATE(s, "flushed", h->flushed);
     ZC_STATE(s, "modifies", h->modifies);
     ZC_STATE(s, "write_owner", h->write_owner);
-    if (s->loads) /* an older release does not know, and publishes after any exit */
-        h->redirected = true;
     ZC_STATE(s, "redirected", h->redirected);
     ZC_STATE(s, "filler", h->filler);
     zc_vfs_staged_state(h->fs->cfg.vfs, s, "staged", &h->staged);
@@ -155,8 +153,8 @@ static void inodes_save(struct zc_files *fs, struct zc_state *s)
     }
 }
 
-/* Release 0.8.0 has only a count of lost writes, which must fail the unmount after a handover in either
- * direction. The stage has loaded the entries that have names. */
+/* Release 0.10.0 has no journal, and only counts the lost writes that belong to no mounted source. They
+ * must fail the unmount after a handover in either direction. The stage has loaded the other entries. */
 static void files_losses_state(struct zc_files *fs, struct zc_state *s)
 {
     struct zc_stage *stage = zc_vfs_stage(fs->cfg.vfs);

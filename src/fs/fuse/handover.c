@@ -22,8 +22,7 @@
 
 /* ------------------------------------------------------------------ saving and loading */
 
-/* Saves or loads the session's part of the crash record. daemon/handover/legacy_record.c writes the
- * same fields. */
+/* Saves or loads the session's part of the crash record. */
 static void session_state(struct zc_fuse *f, struct zc_state *s)
 {
     if (!zc_state_require(s, "session"))
