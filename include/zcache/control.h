@@ -111,10 +111,10 @@
  * request to store the file until that succeeds or fails. "left" is true for a file that an earlier
  * mount left behind. A file with "left" or "error" may be uploading too. In a mount of several
  * sources, "credentials" has the options that select the credentials of the file's source.
- * "state" is one of the states in zcache-staged(1); daemons before 0.8.0 omit it.
+ * "state" is one of the states in zcache-staged(1).
  * "undone_deletions": [{"id", "source", "path"}...] is present if unlinked or renamed files stay in
  * the store, and "lost_writes", of the same form, if failed or interrupted writes have left no staged
- * file. Daemons up to 0.9.0 omit their "id".
+ * file.
  * "saving_attributes" is present beside "files" while an unmount waits for --persist-attributes. */
 #define ZCACHE_CONTROL_STAGED "/v1/staged"
 

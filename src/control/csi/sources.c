@@ -88,16 +88,10 @@ void csi_source_warm(const char *mountpoint, const char *path, const char *below
 }
 
 /* Returns the options of a volume's source, or NULL. The mount needs --global-locks for any volume
- * to have it, so a volume must not inherit it. Only then is it switched off, because daemons of
- * earlier releases refuse the name. */
-static json_t *sources_options(const char *socket, const struct csi_volume *v, struct zc_error *err)
+ * to have it, so a volume must not inherit it. */
+static json_t *sources_options(const struct csi_volume *v, struct zc_error *err)
 {
     if (!csi_is_true(v->options, "writable") || csi_text(v->options, "global-locks"))
-        return json_incref(v->options);
-    json_auto_t *status = zc_client_json(socket, ZCACHE_CONTROL_STATUS, NULL, err);
-    if (!status)
-        return NULL;
-    if (!zc_json_flag(status, "options.global-locks"))
         return json_incref(v->options);
     json_auto_t *options = json_copy(v->options);
     if (json_object_set_new(options, "global-locks", json_string("false")) == 0)
@@ -112,7 +106,7 @@ int csi_source_add(const char *mountpoint, const struct csi_volume *v, struct zc
     int r = sources_has(socket, v->path, err);
     if (r != 0)
         return ZC_MIN(r, 0);
-    json_t *options = sources_options(socket, v, err);
+    json_t *options = sources_options(v, err);
     if (!options)
         return -EIO;
     json_t *body =
