@@ -281,7 +281,7 @@ void status_loading_print(struct screen *s, const json_t *v)
 
 bool status_is_isolated(const json_t *v)
 {
-    const json_t *trouble = zc_json_at(v, "cluster.trouble"); /* missing in early releases */
+    const json_t *trouble = zc_json_at(v, "cluster.trouble");
     return zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join") &&
            (!trouble || json_array_size(trouble) > 0);
 }

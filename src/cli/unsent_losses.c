@@ -13,14 +13,9 @@ struct losses_place {
     size_t limit;           /* of the names of each kind */
 };
 
-/* Prints the command that gives up the first n changes. A daemon of release 0.9.0 or earlier gives them
- * no IDs. */
+/* Prints the command that gives up the first n changes. */
 static void losses_advise_drop(const json_t *lost, size_t n, const char *place)
 {
-    if (!*zc_json_text(json_array_get(lost, 0), "id")) {
-        fputs("  To give them up, unmount, which reports them once.\n", stderr);
-        return;
-    }
     fputs("  This command gives them up, and changes nothing in the store:\n"
           "    zcache staged drop ",
           stderr);
@@ -36,8 +31,7 @@ static void losses_print_change(const json_t *change)
     zc_text_print_shell_word(stderr, zc_json_text(change, "path"));
     fputs(" of ", stderr);
     zc_text_print_escaped(stderr, zc_json_text(change, "source"));
-    if (*zc_json_text(change, "id"))
-        fprintf(stderr, " (ID %s)", zc_json_text(change, "id"));
+    fprintf(stderr, " (ID %s)", zc_json_text(change, "id"));
     fputc('\n', stderr);
 }
 
