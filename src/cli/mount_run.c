@@ -36,11 +36,6 @@ static int mount_open_log(struct mount_job *j, struct zc_error *err)
     if (r < 0)
         return zc_error_set(err, r, "cannot write the log '%s': %s", j->log_file, strerror(-r));
     zc_log_crashes(!j->plan.o.foreground);
-    for (size_t i = 0; i < zc_mount_table.n; i++) {
-        const struct zc_opt *o = &zc_mount_table.opts[i];
-        if (o->flags & ZC_OPT_OBSOLETE && zc_opt_given(zc_mount_table, &j->plan.args, o->name))
-            zc_warn("--%s has no effect in this release: leave it out", o->name);
-    }
     return 0;
 }
 

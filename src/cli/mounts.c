@@ -47,12 +47,12 @@ static bool pid_is_frozen(pid_t pid)
  * no special case for an unresponsive mount. */
 static json_t *stub_new(const char *at, const char *source, pid_t pid)
 {
-    json_t *v = json_pack(
-        "{s:s s:s s:i s:o s:o s:f s:i s:b s:s s:b s:s s:s s:s s:{} s:{} s:{} s:[]}", "version", "",
-        "commit", "", "pid", (int)ZC_MAX(pid, 0), "source", zc_json_string(source), "mountpoint",
-        zc_json_string(at), "uptime_s", 0.0, "taken_over", 0, "keeper", false, "crash_recovery",
-        "unknown", "read_only", false, "passthrough", "unknown", "io_uring", "unknown",
-        "kernel_view", "unknown", "memory", "cpu", "options", "sources");
+    json_t *v = json_pack("{s:s s:s s:i s:o s:o s:f s:i s:b s:s s:b s:s s:s s:{} s:{} s:{} s:[]}",
+                          "version", "", "commit", "", "pid", (int)ZC_MAX(pid, 0), "source",
+                          zc_json_string(source), "mountpoint", zc_json_string(at), "uptime_s", 0.0,
+                          "taken_over", 0, "keeper", false, "crash_recovery", "unknown",
+                          "read_only", false, "passthrough", "unknown", "kernel_view", "unknown",
+                          "memory", "cpu", "options", "sources");
     for (const struct zc_status_group *g = zc_status_groups; v && g->name; g++) {
         if (strcmp(g->name, "sources") == 0 || strcmp(g->name, "peer") == 0)
             continue;                     /* nested in other members */

@@ -101,7 +101,6 @@ void zc_frontend_get_stats(struct zc_daemon *d, struct zc_fuse_stats *out)
         zc_fuse_get_stats(d->fuse, out);
     else
         *out = (struct zc_fuse_stats){.passthrough = ZC_FRONTEND_NO_MOUNT,
-                                      .io_uring = ZC_FRONTEND_NO_MOUNT,
                                       .open_took = &d->server->latencies.open,
                                       .read_took = &d->server->latencies.read};
 }

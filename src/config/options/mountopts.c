@@ -316,9 +316,6 @@ static const struct zc_opt mount_rows[] = {
      "namespace). Small files open faster, but some programs miss or refuse files; see "
      "zcache-mount(1). 'on' also freezes sources with --metadata-ttl indefinite. Default: off.",
      .choices = "auto|on|off", .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
-    {"io-uring", 0, ZC_OPT_CHOICE, AT(io_uring), "auto|on|off",
-     "Accepted for older command lines and files. It has no effect.", .choices = "auto|on|off",
-     .flags = ZC_OPT_OBSOLETE | ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"open-cache-limit", 0, ZC_OPT_UINT, AT(open_cache_limit), "N",
      "Closed files that stay registered for passthrough, so that they reopen without disk access. "
      "Each costs about 2 KiB of kernel memory, and a file descriptor while the daemon has enough. "
@@ -453,8 +450,7 @@ static const struct zc_opt mount_rows[] = {
 };
 
 #define MOUNT_SOURCE_ROWS 53
-const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
-                                            .hidden = ZC_OPT_OBSOLETE};
+const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_FUSE};
 const struct zc_opt_table zc_source_table = {mount_rows, MOUNT_SOURCE_ROWS};
@@ -531,7 +527,6 @@ int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
     o->passthrough = auto_off[o->passthrough];
     o->prefetch = auto_off[o->prefetch];
     o->kernel_view = auto_on_off[o->kernel_view];
-    o->io_uring = auto_on_off[o->io_uring];
     if (o->direct_passthrough && o->passthrough == ZC_OFF)
         return zc_error_set(err, -EINVAL,
                             "--direct-passthrough has no effect with --passthrough off: omit one "

@@ -43,10 +43,10 @@ struct zc_mount_opts {
     /* Part of the source's identity, or NULL. Can also be set per source. */
     const char *cache_scope;
     uint64_t max_threads, max_connections, open_cache_limit;
-    uint64_t max_download_rate;          /* bytes per second; 0: unlimited */
-    uint64_t memory_target;              /* bytes */
-    int passthrough;                     /* enum zc_toggle, after zc_mount_opts_finish */
-    int io_uring, prefetch, kernel_view; /* enum zc_toggle, like passthrough */
+    uint64_t max_download_rate; /* bytes per second; 0: unlimited */
+    uint64_t memory_target;     /* bytes */
+    int passthrough;            /* enum zc_toggle, after zc_mount_opts_finish */
+    int prefetch, kernel_view;  /* enum zc_toggle, like passthrough */
     bool direct_io, direct_passthrough;
     /* Limits that follow the machine, like max_threads, max_connections and memory_target; see
      * limits.h. */

@@ -26,14 +26,13 @@ enum zc_opt_type {
     ZC_OPT_CHOICE,   /* int; index into `choices`; "yes" means "on", or else "auto" */
 };
 
-#define ZC_OPT_KINDS 1u     /* applies only to the kinds of sources that list it (config/source) */
-#define ZC_OPT_NO_O 2u      /* not allowed in an -o string */
-#define ZC_OPT_WRITES 4u    /* does not apply to read-only kinds of sources */
-#define ZC_OPT_SOURCE 8u    /* can be set per source */
-#define ZC_OPT_NO_FILE 16u  /* not allowed in a configuration file */
-#define ZC_OPT_CLUSTER 32u  /* applies to cluster nodes */
-#define ZC_OPT_OBSOLETE 64u /* obsolete: accepted for compatibility and ignored */
-#define ZC_OPT_FUSE 128u    /* has no effect without a mount */
+#define ZC_OPT_KINDS 1u    /* applies only to the kinds of sources that list it (config/source) */
+#define ZC_OPT_NO_O 2u     /* not allowed in an -o string */
+#define ZC_OPT_WRITES 4u   /* does not apply to read-only kinds of sources */
+#define ZC_OPT_SOURCE 8u   /* can be set per source */
+#define ZC_OPT_NO_FILE 16u /* not allowed in a configuration file */
+#define ZC_OPT_CLUSTER 32u /* applies to cluster nodes */
+#define ZC_OPT_FUSE 64u    /* has no effect without a mount */
 
 #define ZC_OPT_ENDLESS 256u       /* a duration that may also be "indefinite" (INT64_MAX) */
 #define ZC_OPT_CLOSE_TO_OPEN 512u /* a TTL that may also be ZC_TTL_CLOSE_TO_OPEN */

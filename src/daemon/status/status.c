@@ -626,16 +626,16 @@ json_t *zc_daemon_status_json(struct zc_daemon *d)
     json_t *latency = json_pack("{s:o s:o}", "open", zc_status_hist(s.open_took), "read",
                                 zc_status_hist(s.read_took));
     json_t *out = json_pack(
-        "{s:s s:s s:i s:o s:o s:f s:i s:b s:s s:b s:s s:s s:s s:o s:o s:o s:o s:o s:o s:o s:o "
+        "{s:s s:s s:i s:o s:o s:f s:i s:b s:s s:b s:s s:s s:o s:o s:o s:o s:o s:o s:o s:o "
         "s:o s:o s:o s:o* s:o* s:o*}", //
         "version", zc_daemon_release(), "commit", zc_daemon_commit(), "pid", (int)getpid(),
         "source", zc_json_string(d->name), "mountpoint", zc_json_string(d->cfg->mountpoint),
         "uptime_s", (double)(zc_now_ns() - d->started_ns) / 1e9, "taken_over", (int)d->takeovers,
         "keeper", zc_keeper_holds(d), "crash_recovery", zc_daemon_crash_recovery(d), "read_only",
-        !d->stage, "passthrough", s.passthrough ? s.passthrough : "unknown", "io_uring",
-        s.io_uring ? s.io_uring : "unknown", "kernel_view", json_string_value(view), "cache",
-        status_cache(d), "fetch", zc_status_add_stats(json_object(), &zc_fetch_stat_table, &fetch),
-        "vfs", zc_status_add_stats(json_object(), &zc_vfs_stat_table, &vfs), "fuse",
+        !d->stage, "passthrough", s.passthrough ? s.passthrough : "unknown", "kernel_view",
+        json_string_value(view), "cache", status_cache(d), "fetch",
+        zc_status_add_stats(json_object(), &zc_fetch_stat_table, &fetch), "vfs",
+        zc_status_add_stats(json_object(), &zc_vfs_stat_table, &vfs), "fuse",
         zc_status_add_stats(json_object(), &zc_fuse_stat_table, &s), "backend",
         status_backend(d->cfg->plan, sources), "cost",
         status_sum(json_object(), sources, "cost", &zc_cost_stat_table), "memory",

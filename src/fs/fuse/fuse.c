@@ -359,7 +359,6 @@ void zc_fuse_get_stats(struct zc_fuse *f, struct zc_fuse_stats *out)
     out->hidden_closes = zc_files_hidden_closes(f->files);
     out->lost_mappings = zc_files_lost_mappings(f->files);
     out->passthrough = atomic_load(&f->passthrough);
-    out->io_uring = "off: zcache does not use it";
     out->open_took = &f->took.open;
     out->read_took = &f->took.read;
 }

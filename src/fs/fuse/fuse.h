@@ -129,7 +129,6 @@ struct zc_fuse_stats {
     ZC_STAT_MEMBERS(ZC_FUSE_STATS)
     /* "on", or the reason why passthrough is off, such as "off: --passthrough off". */
     const char *passthrough;
-    const char *io_uring; /* always "off: ..." */
     /* Latency histograms, which are valid as long as the session. */
     const struct zc_hist *open_took, *read_took;
 };

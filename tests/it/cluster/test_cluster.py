@@ -62,7 +62,7 @@ def with_and_without(*sanitizer_marks):
 
 
 # What a node that was kept waiting asked once more.
-TWICE = ("hedges", "direct", "late")
+TWICE = ("direct", "late")
 
 
 class Store:

@@ -58,7 +58,7 @@ class Store:
         """Requests for data, and how often a node kept another one waiting."""
         peers = [self.cluster.peers(i) for i in self.cluster.nodes]
         return (sum(m.requests()["gets"] for m in self.cluster.nodes.values()),
-                sum(p["hedges"] + p["direct"] + p["late"] for p in peers))
+                sum(p["direct"] + p["late"] for p in peers))
 
     def gave_nothing(self, but: int = 0) -> bool:
         """But for what a node was late with, on a machine that is busy."""

@@ -48,7 +48,7 @@ def assert_downloaded_once(store, mounts):
     sizes = [data.size for data, _ in store.objects.values()]
     peers = [m.status()["cluster"]["peer"] for m in mounts]
     # A request to a node that is late may cost one more download.
-    assert store.sent <= sum(sizes) + max(sizes) * sum(peer["late"] + peer["hedges"] for peer in peers)
+    assert store.sent <= sum(sizes) + max(sizes) * sum(peer["late"] for peer in peers)
 
 
 @pytest.mark.parametrize("opened", [False, True], ids=["closed", "opened"])

@@ -78,7 +78,7 @@ def hedged_bytes(nodes):
     """Returns an upper bound on the bytes downloaded twice because a peer responded slowly on a loaded machine, so that
     the reader also asked another node or the store."""
     peers = [m.status()["cluster"]["peer"] for m in nodes]
-    return sum(p["hedges"] + p["direct"] + p["late"] for p in peers) * (32 << 20)
+    return sum(p["direct"] + p["late"] for p in peers) * (32 << 20)
 
 
 def test_shards_add_up_over_the_nodes(zc, shards):

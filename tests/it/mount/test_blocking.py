@@ -2,7 +2,6 @@
 """Tests of concurrent use of a mount: while one application waits for the disk or the store, others continue."""
 
 import concurrent.futures
-import glob
 import os
 import random
 import threading
@@ -99,19 +98,3 @@ def test_a_writer_without_space_does_not_hold_up_others(zc, proxy, new_bucket):
         p.say("rate 0")
         writer.join()
     assert os.path.getsize(m.join("large")) == 90 * MIB
-
-
-@pytest.mark.parametrize("way", ["option", "fstab", "variable", "file"])
-def test_an_option_without_effect(zc, work, tree, way):
-    """Earlier releases could receive FUSE requests over io_uring. Their option is still accepted in every form, and the
-    log says once that it has no effect."""
-    source = f"file://{tree[0]}"
-    with open(work + "/zcache.conf", "w", encoding="utf-8") as f:
-        f.write(f"[mount]\nio-uring = on\n[/]\nsource = {source}\n")
-    words = {"option": ["--io-uring", "on", source], "fstab": ["-o", "io_uring=off", source], "variable": [source],
-             "file": ["--config", work + "/zcache.conf"]}
-    m = zc.mount(words[way], env={"ZCACHE_IO_URING": "auto"} if way == "variable" else None)
-    assert m.status()["io_uring"].startswith("off: ")
-    [log] = glob.glob(zc.logs + "/*")
-    with open(log, encoding="utf-8") as f:
-        assert f.read().count("--io-uring has no effect") == 1

@@ -52,7 +52,7 @@ def test_sizes_that_are_none(refused, tree, size):
     refused(f"--cache-size={size}", f"file://{tree[0]}", words=["cache-size"], status=2)
 
 
-@pytest.mark.parametrize("option", ["--metadata-ttl=soon", "--passthrough=maybe", "--io-uring=perhaps",
+@pytest.mark.parametrize("option", ["--metadata-ttl=soon", "--passthrough=maybe", "--kernel-view=perhaps",
                                     "--max-threads=0", "--chunk-size=3MiB", "--file-mode=999",
                                     "--free-space-ratio=2"])
 def test_values_that_mean_nothing(refused, tree, option):

@@ -156,7 +156,7 @@ def start(zc, store, count):
 def repeated_requests(mounts):
     """Returns the number of requests that nodes have repeated because a peer was slow."""
     peers = [m.status()["cluster"]["peer"] for m in mounts] if len(mounts) > 1 else []
-    return sum(p["hedges"] + p["direct"] + p["late"] for p in peers)
+    return sum(p["direct"] + p["late"] for p in peers)
 
 
 @pytest.mark.parametrize("readers", [1, 2])

@@ -7,6 +7,7 @@ import json
 import lzma
 import os
 import pathlib
+import re
 
 import pytest
 from servers import s3
@@ -15,6 +16,7 @@ from support.loopback import Nodes
 RECORDED = pathlib.Path(__file__).with_name("json_fields")
 COMMANDS = ["status MOUNT", "status FILE", "status --cached MOUNT", "status --cluster MOUNT", "source list MOUNT",
             "staged list MOUNT", "cache list --cache-dir CACHE", "top -n1 -i100ms", "list"]
+RETIRED = re.compile(r"\.(io.uring|peer\.(hedges|hot|replicas)):")  # the upgrade notes name these
 TYPES = {bool: "boolean", int: "number", float: "number", str: "string", list: "array", dict: "object"}
 
 
@@ -47,4 +49,5 @@ def test_released_fields_remain(zc, stores, new_bucket, scene):
     if os.environ.get("RECORD_FIELDS"):
         path.write_bytes(lzma.compress("\n".join(sorted(released | found)).encode()))
     else:
-        assert released and not released - found, "\n".join(sorted(released - found))
+        missing = sorted(field for field in released - found if not RETIRED.search(field))
+        assert released and not missing, "\n".join(missing)

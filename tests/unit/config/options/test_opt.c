@@ -351,14 +351,14 @@ static void addresses_of_gateways(void **state)
 static void choices_become_toggles(void **state)
 {
     struct parsed p;
-    PARSE(&p, "--passthrough", "off", "--io-uring", "on");
+    PARSE(&p, "--passthrough", "off", "--kernel-view", "auto");
     assert_int_equal(finish("s3://bucket", 0, &p), 0);
     assert_int_equal(p.o.passthrough, ZC_OFF);
-    assert_int_equal(p.o.io_uring, ZC_ON);
-    PARSE(&p, "--io-uring", "off");
+    assert_int_equal(p.o.kernel_view, ZC_AUTO);
+    PARSE(&p, "--kernel-view", "off");
     assert_int_equal(finish("file:///d", 0, &p), 0);
     assert_int_equal(p.o.passthrough, ZC_AUTO);
-    assert_int_equal(p.o.io_uring, ZC_OFF);
+    assert_int_equal(p.o.kernel_view, ZC_OFF);
 }
 
 static void help_is_as_wide_as_a_terminal(void **state)
