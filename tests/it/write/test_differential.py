@@ -179,7 +179,7 @@ def test_all_restarts_differ_only_as_accepted_and_the_release_is_no_better(zc, s
     outcomes = run_comparably(zc, stores, reference, cases)
     found = faults(outcomes)
     # The release can be better only where this build differs from ext4.
-    rows = {case: {row for row in outcomes[case].rows if not matches(PREVIOUS, row.worse_than)} for case in cases}
+    rows = {case: {row for row in outcomes[case].rows if not row.by_luck} for case in cases}
     differing = [case for case in cases if rows[case]]
     for case, earlier in run_on_release(zc.work, stores, reference, differing).items():
         worse = set() if earlier.faults else rows[case] - earlier.rows
@@ -214,7 +214,7 @@ def test_all_neighbours_interfere_only_as_accepted_and_the_release_is_no_better(
     found += excess_requests(outcomes, earlier)
     found += [f"{case} is better on the release: {row.reason}\n{outcomes[case]}\n{earlier[case]}"
               for case in cases if not earlier[case].faults
-              for row in outcomes[case].rows - earlier[case].rows if not matches(PREVIOUS, row.worse_than)]
+              for row in outcomes[case].rows - earlier[case].rows if not row.by_luck]
     if found:
         pytest.fail("\n".join(found), pytrace=False)
 

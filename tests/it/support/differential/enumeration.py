@@ -236,10 +236,7 @@ class FaultRun:
         if paths := intact | (deletions - set(stored)):
             self.faults.append(f"false alarm: no change of {sorted(paths)} is lost")
         advice = self._zcache("staged", "list", self.point).stderr
-        if "'touch' each file and delete it" in advice:  # release 0.9.0
-            self.lab.execute(f"touch {shlex.join(writes)}; rm {shlex.join(writes)}", self.point)
-            self.given_up = writes
-        elif "run 'zcache refresh'" in advice and not (writes or has_staged_files or self.case.number % 2):
+        if "run 'zcache refresh'" in advice and not (writes or has_staged_files or self.case.number % 2):
             self.bucket.repair()
             self._zcache("refresh", self.point)
             self.lab.execute(f"rm {shlex.join(deletions)}", self.point)
@@ -248,7 +245,7 @@ class FaultRun:
                 self._zcache(*command)
             self.given_up = writes | deletions
         else:
-            return  # an earlier release, whose unmount reports the changes
+            self.faults.append("the advice has no command")
         remaining_writes, remaining_deletions, _ = self._lost_changes()
         if paths := (writes & remaining_writes) | (deletions & remaining_deletions):
             self.faults.append(f"the advice does not end the reports of {sorted(paths)}")
@@ -328,7 +325,7 @@ class FaultLab:
 
     def __init__(self, zc, server):
         self.zc, self.server, self.proxy = zc, server, Proxy(server, Clock())
-        self.built_binary = os.environ.get("ZCACHE") or f"{ROOT}/build/zcache"  # a release has no helpers beside it
+        self.built_binary = os.environ.get("ZCACHE") or f"{ROOT}/build/zcache"
         self.input = pathlib.Path(tempfile.mkdtemp(prefix="input-", dir=zc.work))
         write_tree(self.input, {"data": b"n" * DATA_BYTES, "db": database("new", 100)})
         self.loop, self.connections = asyncio.new_event_loop(), set()

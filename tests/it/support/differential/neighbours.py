@@ -59,7 +59,7 @@ class Row(NamedTuple):
     difference: str
     situations: str  # MODE-NEIGHBOUR-DIRECTORY
     programs: str
-    worse_than: str = ""  # the releases that may lack this difference
+    by_luck: bool = False  # timing decides, so the previous release may lack this difference
 
 
 def _write_back(neighbours, directory, modes="write_back defer_renames"):
@@ -80,20 +80,20 @@ def _new_names(reason, difference, neighbours):
     return [Row(reason, difference, _write_back(neighbours, "same"), NEVER_DEFERRED),
             Row(reason, difference, _write_back(neighbours, "same", "write_back"),
                 f"{DEFERRED} {DEFERRED_UNTIL_UPLOADED}"),
-            Row(reason, difference, _write_back(neighbours, "same"), DEFERRED_UNTIL_UPLOADED, worse_than="*")]
+            Row(reason, difference, _write_back(neighbours, "same"), DEFERRED_UNTIL_UPLOADED, by_luck=True)]
 
 
 ACCEPTED = [
     Row("The kernel locks a directory while a rename in it waits for the store.",
         "waits", "default-renaming-same write_back-renaming-same", "*"),
     Row("A confirmed save anywhere may be the successor of an older file, and a cluster defers no deletion.",
-        "waits", _write_back(HELD, "*"), PRUNE, worse_than="96df7a11"),
+        "waits", _write_back(HELD, "*"), PRUNE),
     Row("If the store denies that save, the older file may be the only stored copy.",
-        "fails", _write_back("denied", "*"), PRUNE, worse_than="96df7a11"),
+        "fails", _write_back("denied", "*"), PRUNE),
     Row("The next holder of a lock file expects the confirmed saves beside it.",
-        "waits", _write_back(HELD, "same"), "noclobber_lock", worse_than="96df7a11"),
+        "waits", _write_back(HELD, "same"), "noclobber_lock"),
     Row("A journal follows the confirmed saves beside it if it was already uploaded, so any release may be lucky.",
-        "waits", _write_back(HELD, "same"), "sqlite_journal sqlite_wal", worse_than="*"),
+        "waits", _write_back(HELD, "same"), "sqlite_journal sqlite_wal", by_luck=True),
     *_new_names("A new name may be the completion marker of a confirmed save in its tree.", "waits", HELD),
     *_new_names("Such a marker must not appear while the store refuses that save.", "fails", "quota"),
 ]

@@ -150,8 +150,6 @@ class SequenceRun:
         if job.events & NEW_MOUNT:
             node.stop(kill="kill" in job.events)
             node.start(job)
-            if "upgrade" in job.events and job.events & {"other_point", "other_sources"}:
-                self.history.allow_downloads([node.number])  # an earlier release's cache is found only by its name
         elif "upgrade" in job.events:
             upgrade(node.mount)
         if len(self.nodes) > 1:

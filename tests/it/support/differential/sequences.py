@@ -78,7 +78,7 @@ def draw(seed):
         node = rng.randrange(nodes) if jobs else 0
         earlier = [job for job in jobs if job.node == node]
         job = draw_job(rng, node, earlier[-1] if earlier else None)
-        # The earlier release runs only the node's first job, because it fails the checks in later ones.
+        # The earlier release runs only the node's first job.
         if upgrades and node == 0 and len(earlier) == 1:
             job = job._replace(events=job.events | {"upgrade"})
         jobs.append(job)
