@@ -4,26 +4,10 @@
 
 #include <string.h>
 
-json_t *zc_json_member(const json_t *v, const char *name, size_t len)
-{
-#if JANSSON_VERSION_HEX >= 0x020e00
-    return json_object_getn(v, name, len);
-#else
-    const char *key;
-    json_t *value;
-    json_object_foreach((json_t *)v, key, value)
-    {
-        if (strlen(key) == len && memcmp(key, name, len) == 0)
-            return value;
-    }
-    return NULL;
-#endif
-}
-
 json_t *zc_json_at(const json_t *v, const char *path)
 {
     for (const char *dot; (dot = strchr(path, '.')); path = dot + 1)
-        v = zc_json_member(v, path, (size_t)(dot - path));
+        v = json_object_getn(v, path, (size_t)(dot - path));
     return json_object_get(v, path);
 }
 

@@ -13,8 +13,7 @@
 
 #include <jansson.h>
 
-/* Like json_object_getn, which jansson has only since 2.14. */
-json_t *zc_json_member(const json_t *v, const char *name, size_t len);
+#define zc_json_member json_object_getn
 
 json_t *zc_json_at(const json_t *v, const char *path); /* borrowed reference, or NULL */
 const char *zc_json_text(const json_t *v, const char *path);

@@ -12,8 +12,7 @@
 #define METADATA_TIMEOUT_NS (3 * ZC_NS_PER_S)
 #define METADATA_URL_MAX 400
 
-/* `url` has METADATA_URL_MAX bytes. As an array parameter it would cause a false warning in gcc 11. */
-static struct s3_cred_request metadata_request(const char *name, char *url)
+static struct s3_cred_request metadata_request(const char *name, char url[METADATA_URL_MAX])
 {
     const char *host = cloud_variable("GCE_METADATA_HOST");
     if (!host)

@@ -286,11 +286,7 @@ struct net_easy *net_easy_new(struct net_loop *l)
     curl_easy_setopt(c, CURLOPT_ERRORBUFFER, e->err);
     curl_easy_setopt(c, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(c, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
-#if CURL_AT_LEAST_VERSION(7, 85, 0)
     curl_easy_setopt(c, CURLOPT_PROTOCOLS_STR, "http,https");
-#else
-    curl_easy_setopt(c, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
-#endif
     curl_easy_setopt(c, CURLOPT_PATH_AS_IS, 1L); /* a key is not a path */
     curl_easy_setopt(c, CURLOPT_HTTP_CONTENT_DECODING, 0L);
     curl_easy_setopt(c, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
@@ -301,11 +297,9 @@ struct net_easy *net_easy_new(struct net_loop *l)
     curl_easy_setopt(c, CURLOPT_DNS_CACHE_TIMEOUT, e->names_s);
     curl_easy_setopt(c, CURLOPT_RESOLVER_START_FUNCTION, transfer_on_lookup);
     curl_easy_setopt(c, CURLOPT_RESOLVER_START_DATA, l);
-#if CURL_AT_LEAST_VERSION(7, 87, 0)
     /* A request that ends while its name is looked up would otherwise hold up its loop until the
        name server answers. */
     curl_easy_setopt(c, CURLOPT_QUICK_EXIT, 1L);
-#endif
     curl_easy_setopt(c, CURLOPT_SHARE, l->share);
     curl_easy_setopt(c, CURLOPT_HEADERFUNCTION, transfer_on_header);
     curl_easy_setopt(c, CURLOPT_HEADERDATA, e);

@@ -71,9 +71,7 @@ static struct MHD_Daemon *server_start(struct zc_server *s, int fd)
     /* When it runs on the application's threads, libmicrohttpd uses sendfile(2) only if it is told
      * that SIGPIPE is handled. */
     struct MHD_OptionItem ours[] = {
-#if MHD_VERSION >= 0x00097300
         {MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, NULL},
-#endif
         {MHD_OPTION_END, 0, NULL},
     };
     struct MHD_OptionItem none[] = {{MHD_OPTION_END, 0, NULL}};
