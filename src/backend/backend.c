@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <semaphore.h>
 #include <stdatomic.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
@@ -21,9 +22,10 @@ static bool backend_path_ok(const struct zc_backend *be, const char *path)
 
 static bool backend_args_ok(const struct zc_backend *be, const struct zc_req *req)
 {
+    uint64_t end;
     switch (req->op) {
     case ZC_OP_GET:
-        return req->len > 0 && req->off <= UINT64_MAX - req->len && req->version &&
+        return req->len > 0 && !ckd_add(&end, req->off, req->len) && req->version &&
                strlen(req->version) <= ZC_VERSION_MAX;
     case ZC_OP_RENAME:
         return req->path[0] && req->to && req->to[0] && backend_path_ok(be, req->to);

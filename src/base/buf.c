@@ -2,6 +2,7 @@
 #include "base/buf.h"
 
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -124,7 +125,8 @@ char *zc_buf_steal(struct zc_buf *b)
 
 bool zc_array_resize(void *array, size_t n, size_t size)
 {
-    void **p = array, *more = n <= SIZE_MAX / size ? realloc(*p, n * size) : NULL;
+    size_t bytes;
+    void **p = array, *more = ckd_mul(&bytes, n, size) ? NULL : realloc(*p, bytes);
     if (more)
         *p = more;
     return more != NULL;

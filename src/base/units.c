@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -166,23 +167,40 @@ int zc_parse_ratio(const char *s, double *ratio)
     return 0;
 }
 
-int zc_parse_uint(const char *s, uint64_t min, uint64_t max, uint64_t *out)
+int zc_parse_digits(const char **s, const char *end, uint64_t max, uint64_t *out)
 {
+    const char *p = *s;
     uint64_t v = 0;
-    if (!*s)
+    bool overflow = false;
+    for (; p < end && *p >= '0' && *p <= '9'; p++)
+        overflow = overflow || ckd_mul(&v, v, 10) || ckd_add(&v, v, *p - '0');
+    if (p == *s)
         return -EINVAL;
-    for (; *s; s++) {
-        if (!isdigit((unsigned char)*s))
-            return -EINVAL;
-        uint64_t d = (uint64_t)(*s - '0');
-        if (v > (UINT64_MAX - d) / 10)
-            return -ERANGE;
-        v = v * 10 + d;
-    }
-    if (v < min || v > max)
+    *s = p;
+    if (overflow || v > max)
         return -ERANGE;
     *out = v;
     return 0;
+}
+
+int zc_parse_uintn(const char *s, size_t n, uint64_t min, uint64_t max, uint64_t *out)
+{
+    const char *end = s + n;
+    uint64_t v;
+    int r = zc_parse_digits(&s, end, max, &v);
+    if (s != end)
+        return -EINVAL;
+    if (r < 0)
+        return r;
+    if (v < min)
+        return -ERANGE;
+    *out = v;
+    return 0;
+}
+
+int zc_parse_uint(const char *s, uint64_t min, uint64_t max, uint64_t *out)
+{
+    return zc_parse_uintn(s, strlen(s), min, max, out);
 }
 
 const char *zc_format_size(uint64_t bytes, char *buf, size_t n)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parsing and formatting of human-readable sizes, durations and ratios. */
+/* Parsing and formatting of decimal numbers and of human-readable sizes, durations and ratios. */
 #ifndef ZC_UNITS_H
 #define ZC_UNITS_H
 
@@ -16,6 +16,11 @@ int zc_parse_duration(const char *s, int64_t *ns);
 int zc_parse_ratio(const char *s, double *ratio);
 /* Parses a decimal integer in [min, max]. */
 int zc_parse_uint(const char *s, uint64_t min, uint64_t max, uint64_t *out);
+/* The same for n bytes that need not end with a NUL. */
+int zc_parse_uintn(const char *s, size_t n, uint64_t min, uint64_t max, uint64_t *out);
+/* Parses the decimal digits at *s, up to `end`, and advances *s past all of them. Returns 0,
+ * -EINVAL if there are none, or -ERANGE above `max`. */
+int zc_parse_digits(const char **s, const char *end, uint64_t max, uint64_t *out);
 /* Formats a size like "1.5 GiB" into buf, which must hold at least 24 bytes. Returns buf. */
 const char *zc_format_size(uint64_t bytes, char *buf, size_t n);
 

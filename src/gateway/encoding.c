@@ -5,6 +5,7 @@
 
 #include "backend/aws/text.h"
 #include "base/digest.h"
+#include "base/units.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -153,27 +154,19 @@ bool gateway_etag_matches(const char *list, const char *etag)
     return false;
 }
 
-/* Parses one or more decimal digits and advances *s. The value saturates instead of overflowing. */
-static bool text_number(const char **s, uint64_t *out)
-{
-    const char *begin = *s;
-    for (*out = 0; **s >= '0' && **s <= '9'; (*s)++)
-        *out = *out > UINT64_MAX / 10 - 1 ? UINT64_MAX / 10 - 1 : *out * 10 + (uint64_t)(**s - '0');
-    return *s > begin;
-}
-
 int gateway_range(const char *text, uint64_t size, uint64_t *off, uint64_t *len)
 {
-    uint64_t first = 0, last = 0;
+    uint64_t first = UINT64_MAX, last = UINT64_MAX; /* A number that overflows saturates. */
     *off = 0;
     *len = size;
     if (!text || strncmp(text, "bytes=", 6) != 0)
         return 0;
     text += 6;
-    bool has_first = text_number(&text, &first);
+    const char *end = text + strlen(text);
+    bool has_first = zc_parse_digits(&text, end, UINT64_MAX, &first) != -EINVAL;
     if (*text++ != '-')
         return 0;
-    bool has_last = text_number(&text, &last);
+    bool has_last = zc_parse_digits(&text, end, UINT64_MAX, &last) != -EINVAL;
     if (*text || (!has_first && !has_last) || (has_first && has_last && last < first))
         return 0; /* Several ranges, or a malformed one: S3 ignores the header. */
     if (!has_first) {

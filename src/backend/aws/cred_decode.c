@@ -16,6 +16,7 @@
 
 #include <errno.h>
 #include <jansson.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -46,7 +47,7 @@ int s3_fields_keys(struct s3_fields *f, int64_t skew_ns, const char *source, str
                    struct zc_error *why)
 {
     int64_t expires_ns = 0;
-    if (f->expires_ns && __builtin_sub_overflow(f->expires_ns, skew_ns, &expires_ns))
+    if (f->expires_ns && ckd_sub(&expires_ns, f->expires_ns, skew_ns))
         expires_ns = f->expires_ns; /* centuries away by either clock */
     *out = s3_keys_new(f->id, f->secret, f->token, expires_ns, source);
     s3_fields_free(f);

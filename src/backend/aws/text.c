@@ -8,6 +8,7 @@
  */
 #include "backend/aws/text.h"
 
+#include "base/units.h"
 #include "net/client/text.h"
 
 #include <errno.h>
@@ -121,23 +122,6 @@ void s3_text_http_date(int64_t unix_s, char out[30])
 
 /* ---- ranges ---- */
 
-static int text_number(const char **s, const char *end, uint64_t *out)
-{
-    const char *p = *s;
-    uint64_t v = 0;
-    while (p < end && *p >= '0' && *p <= '9') {
-        unsigned d = (unsigned)(*p++ - '0');
-        if (v > (UINT64_MAX / 2 - d) / 10)
-            return -EINVAL;
-        v = v * 10 + d;
-    }
-    if (p == *s)
-        return -EINVAL;
-    *s = p;
-    *out = v;
-    return 0;
-}
-
 int s3_text_content_range(const char *s, size_t n, uint64_t *first, uint64_t *last, uint64_t *total)
 {
     const char *end = s + n;
@@ -145,13 +129,13 @@ int s3_text_content_range(const char *s, size_t n, uint64_t *first, uint64_t *la
     if (n < 6 || strncasecmp(s, "bytes ", 6) != 0)
         return -EINVAL;
     s += 6;
-    if (text_number(&s, end, &a) < 0 || s == end || *s++ != '-')
+    if (zc_parse_digits(&s, end, INT64_MAX, &a) < 0 || s == end || *s++ != '-')
         return -EINVAL;
-    if (text_number(&s, end, &b) < 0 || s == end || *s++ != '/')
+    if (zc_parse_digits(&s, end, INT64_MAX, &b) < 0 || s == end || *s++ != '/')
         return -EINVAL;
     if (s < end && *s == '*')
         s++;
-    else if (text_number(&s, end, &t) < 0)
+    else if (zc_parse_digits(&s, end, INT64_MAX, &t) < 0)
         return -EINVAL;
     if (s != end || a > b || b >= t)
         return -EINVAL;
@@ -208,8 +192,8 @@ int s3_text_version_parse(const char *version, const char **etag, int64_t *mtime
         return 0;
     }
     const char *s = version + 1, *end = version + strlen(version);
-    if (version[0] != 't' || text_number(&s, end, &t) < 0 || *s++ != ':' ||
-        text_number(&s, end, &n) < 0 || *s)
+    if (version[0] != 't' || zc_parse_digits(&s, end, INT64_MAX, &t) < 0 || *s++ != ':' ||
+        zc_parse_digits(&s, end, INT64_MAX, &n) < 0 || *s)
         return -EINVAL;
     *mtime_s = (int64_t)t;
     *size = n;

@@ -9,6 +9,7 @@
 #include "base/buf.h"
 
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -182,7 +183,8 @@ static uint64_t json_block_span(const json_t *o)
     json_int_t size = json_integer_value(json_object_get(o, "blockSize"));
     const json_t *policy = json_object_get(o, "ecPolicyObj");
     json_int_t units = policy ? json_integer_value(json_object_get(policy, "numDataUnits")) : 1;
-    return size > 0 && units > 0 && size <= INT64_MAX / units ? (uint64_t)(size * units) : 0;
+    int64_t span;
+    return size > 0 && units > 0 && !ckd_mul(&span, size, units) ? (uint64_t)span : 0;
 }
 
 static int json_file(const json_t *o, struct hdfs_file *f)
@@ -399,10 +401,11 @@ bool hdfs_json_is_false(const char *body, size_t n)
 static int json_block(const json_t *b, size_t i, bool tls, hdfs_replica_fn *fn, void *arg)
 {
     uint64_t off, len, port;
+    int64_t end;
     json_t *dns = json_object_get(b, "locations");
     if (json_u64(b, "startOffset", true, &off) < 0 ||
         json_u64(json_object_get(b, "block"), "numBytes", true, &len) < 0 ||
-        off > INT64_MAX - len || !json_is_array(dns))
+        ckd_add(&end, off, len) || !json_is_array(dns))
         return -EBADMSG;
     for (size_t k = 0; k < json_array_size(dns); k++) {
         const json_t *dn = json_array_get(dns, k);

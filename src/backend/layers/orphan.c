@@ -13,6 +13,7 @@
 #include "backend/layers/layers.h"
 
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -87,8 +88,7 @@ static bool orphan_found_newer(const struct orphan_req *r, const struct zc_req *
         return false;
     /* Stores with marks report whole seconds, so the version may be newer than its time says. */
     int64_t rounding = r->base.layer->inner->traits.marks ? ZC_NS_PER_S : 0, written_ns;
-    return __builtin_add_overflow(found->attr.mtime_ns, rounding - found->clock_lead_ns,
-                                  &written_ns) ||
+    return ckd_add(&written_ns, found->attr.mtime_ns, rounding - found->clock_lead_ns) ||
            written_ns > r->caller->limit_ns(r->caller, look->path, found->attr.version);
 }
 

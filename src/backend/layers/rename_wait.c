@@ -20,6 +20,7 @@
 #include "base/log.h"
 #include "base/text.h"
 
+#include <stdckdint.h>
 #include <string.h>
 
 /* The pause between two polls is a tenth of the time waited, within these limits. */
@@ -166,8 +167,8 @@ static void wait_judge(struct wait_req *r, const struct rename_write *newest_key
 static struct rename_write wait_date(const struct wait_req *r, int64_t mtime_ns)
 {
     int64_t age_ns;
-    if (__builtin_sub_overflow(zc_wall_ns(), mtime_ns, &age_ns) ||
-        __builtin_add_overflow(age_ns, r->clock_lead_ns, &age_ns) || !mtime_ns)
+    if (ckd_sub(&age_ns, zc_wall_ns(), mtime_ns) || ckd_add(&age_ns, age_ns, r->clock_lead_ns) ||
+        !mtime_ns)
         age_ns = 0;
     return (struct rename_write){mtime_ns, age_ns};
 }

@@ -9,6 +9,7 @@
 #include "backend/aws/text.h"
 #include "backend/aws/checksum.h"
 #include "base/text.h"
+#include "base/units.h"
 
 #include <errno.h>
 #include <expat.h>
@@ -145,16 +146,7 @@ static void xml_add_prefix(struct s3_xml_list *l, struct s3_xml_span span)
 
 static int xml_size(const char *s, size_t n, uint64_t *out)
 {
-    uint64_t v = 0;
-    if (n == 0 || n > 18)
-        return -EBADMSG;
-    for (size_t i = 0; i < n; i++) {
-        if (s[i] < '0' || s[i] > '9')
-            return -EBADMSG;
-        v = v * 10 + (uint64_t)(s[i] - '0');
-    }
-    *out = v;
-    return 0;
+    return n > 18 || zc_parse_uintn(s, n, 0, INT64_MAX, out) < 0 ? -EBADMSG : 0;
 }
 
 static void xml_leaf_end(struct s3_xml_list *l)

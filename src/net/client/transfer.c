@@ -18,6 +18,7 @@
 
 #include "base/errtext.h"
 #include "base/progress.h"
+#include "base/units.h"
 #include "net/client/url.h"
 
 #include <errno.h>
@@ -95,16 +96,11 @@ static void transfer_status_line(struct zc_http_priv *p, const char *line, size_
 
 static void transfer_content_length(struct zc_http_priv *p, const char *v, size_t n)
 {
-    int64_t len = 0;
+    uint64_t len;
     p->plain = false;
-    if (n == 0 || n > 18)
+    if (n > 18 || zc_parse_uintn(v, n, 0, INT64_MAX, &len) < 0)
         return;
-    for (size_t i = 0; i < n; i++) {
-        if (v[i] < '0' || v[i] > '9')
-            return;
-        len = len * 10 + (v[i] - '0');
-    }
-    p->req->content_length = len;
+    p->req->content_length = (int64_t)len;
     p->plain = !p->chunked;
 }
 
