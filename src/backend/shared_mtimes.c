@@ -6,6 +6,7 @@
 #include "base/hex.h"
 #include "base/timestamp.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
@@ -97,13 +98,11 @@ static void mtimes_format(const struct mtime_record *r, char text[ZC_MTIME_RECOR
 
 static int mtimes_parse(const char *text, struct mtime_record *out)
 {
-    uint64_t numbers[ZC_MTIME_RECORD_CHARS / MTIMES_DIGITS] = {0};
-    for (size_t i = 0; i < ZC_MTIME_RECORD_CHARS; i++) {
-        int digit = zc_hex_value(text[i]);
-        if (digit < 0)
-            return -EBADMSG;
-        numbers[i / MTIMES_DIGITS] = numbers[i / MTIMES_DIGITS] << 4 | (unsigned)digit;
-    }
+    uint64_t numbers[ZC_MTIME_RECORD_CHARS / MTIMES_DIGITS];
+    if (!zc_hex_decode(text, sizeof(numbers), ZC_HEX_LOWER_CASE, numbers))
+        return -EBADMSG;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(numbers); i++)
+        numbers[i] = be64toh(numbers[i]);
     *out = (struct mtime_record){.key = numbers[0],
                                  .version = numbers[1],
                                  .sequence = numbers[2],

@@ -85,13 +85,8 @@ void zc_digest_hex(char out[ZC_DIGEST_HEX + 1], struct zc_digest d)
 int zc_digest_parse(const char *s, struct zc_digest *out)
 {
     uint8_t b[ZC_DIGEST_BYTES];
-    for (size_t i = 0; i < ZC_DIGEST_BYTES; i++) {
-        int h = zc_hex_value(s[2 * i]);
-        int l = h < 0 ? -1 : zc_hex_value(s[2 * i + 1]);
-        if (l < 0)
-            return -EINVAL;
-        b[i] = (uint8_t)(h << 4 | l);
-    }
+    if (!zc_hex_decode(s, sizeof(b), ZC_HEX_LOWER_CASE, b))
+        return -EINVAL;
     *out = zc_digest_load(b);
     return 0;
 }

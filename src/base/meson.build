@@ -2,6 +2,7 @@ base_lib = static_library('zc_base',
   'at.c',
   'buf.c',
   'close_fds.c',
+  'codec.c',
   'digest.c',
   'error.c',
   'errtext.c',
@@ -26,6 +27,6 @@ base_lib = static_library('zc_base',
   'wait.c',
   'worker.c',
   'xml.c',
-  include_directories: inc, dependencies: [xxhash_dep, thread_dep, expat_dep, jansson_dep])
+  include_directories: inc, dependencies: [crypto_dep, xxhash_dep, thread_dep, expat_dep, jansson_dep])
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc,
-  dependencies: [xxhash_dep, thread_dep, expat_dep, jansson_dep])
+  dependencies: [crypto_dep, xxhash_dep, thread_dep, expat_dep, jansson_dep])

@@ -2,6 +2,8 @@
 /* A reader and a writer for the Protocol Buffers wire format. */
 #include "base/protobuf.h"
 
+#include "base/varint.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -9,19 +11,10 @@
 
 bool zc_pb_read_varint(struct zc_pb_bytes *in, uint64_t *out)
 {
-    uint64_t value = 0;
-    for (unsigned shift = 0; in->n > 0 && shift < 64; shift += 7) {
-        uint8_t byte = *in->p++;
-        in->n--;
-        if (shift == 63 && byte > 1)
-            return false;
-        value |= (uint64_t)(byte & 0x7f) << shift;
-        if (!(byte & 0x80)) {
-            *out = value;
-            return true;
-        }
-    }
-    return false;
+    size_t n = zc_varint_decode(in->p, in->n, out);
+    if (n > 0)
+        *in = (struct zc_pb_bytes){in->p + n, in->n - n};
+    return n > 0;
 }
 
 int zc_pb_next(struct zc_pb_bytes *message, struct zc_pb_field *out)
@@ -79,9 +72,8 @@ int zc_pb_find(struct zc_pb_bytes message, uint32_t number, enum zc_pb_type type
 
 static void pb_write_varint(struct zc_buf *out, uint64_t value)
 {
-    for (; value > 0x7f; value >>= 7)
-        zc_buf_addc(out, (char)(value | 0x80));
-    zc_buf_addc(out, (char)value);
+    uint8_t bytes[ZC_VARINT_MAX];
+    zc_buf_add(out, bytes, zc_varint_encode(value, bytes));
 }
 
 static void pb_add_delimited(struct zc_buf *out, uint32_t number, const char *p, size_t n)

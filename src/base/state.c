@@ -16,6 +16,7 @@
 #include "base/state.h"
 
 #include "base/buf.h"
+#include "base/varint.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -29,7 +30,6 @@
 #define STATE_FDS_AT 16
 #define STATE_HEADER 20
 #define STATE_LENGTH 5 /* size of a record's length */
-#define STATE_VARINT_MAX 10
 #define STATE_BUFFER ((size_t)ZC_MIB)
 #define STATE_NAMES 2048 /* maximum number of distinct field names */
 
@@ -116,19 +116,10 @@ static void write_bytes(struct zc_state *s, const void *p, size_t n)
     }
 }
 
-static size_t varint_encode(uint64_t value, uint8_t out[STATE_VARINT_MAX])
-{
-    size_t n = 0;
-    for (; value > 0x7f; value >>= 7U)
-        out[n++] = (uint8_t)(value | 0x80U);
-    out[n++] = (uint8_t)value;
-    return n;
-}
-
 static void write_varint(struct zc_state *s, uint64_t value)
 {
-    uint8_t bytes[STATE_VARINT_MAX];
-    write_bytes(s, bytes, varint_encode(value, bytes));
+    uint8_t bytes[ZC_VARINT_MAX];
+    write_bytes(s, bytes, zc_varint_encode(value, bytes));
 }
 
 /* Fills in a fixed-size number for which space was reserved at file offset `at`. */
@@ -175,14 +166,9 @@ static uint64_t read_fixed(const struct zc_state *s, size_t at, size_t size)
 /* Decodes the varint at *at and advances *at. Returns false if it does not end before `end`. */
 static bool read_varint(const struct zc_state *s, size_t *at, size_t end, uint64_t *value)
 {
-    *value = 0;
-    for (unsigned shift = 0; shift < 64 && *at < end; shift += 7) {
-        uint8_t byte = (uint8_t)s->p[(*at)++];
-        *value |= (uint64_t)(byte & 0x7fU) << shift;
-        if (byte < 0x80)
-            return true;
-    }
-    return false;
+    size_t n = *at < end ? zc_varint_decode(s->p + *at, end - *at, value) : 0;
+    *at += n;
+    return n > 0;
 }
 
 /* Decodes the field at `at`. Returns false if it is malformed or does not end by `end`. */
@@ -478,10 +464,10 @@ void zc_state_integer(struct zc_state *s, const char *name, void *p, size_t size
 static void array_save(struct zc_state *s, const char *name, const char *array, size_t size,
                        uint32_t n)
 {
-    uint8_t bytes[STATE_VARINT_MAX];
+    uint8_t bytes[ZC_VARINT_MAX];
     size_t len = 0;
     for (uint32_t i = 0; i < n; i++)
-        len += varint_encode(integer_get(array + i * size, size), bytes);
+        len += zc_varint_encode(integer_get(array + i * size, size), bytes);
     if (!write_field(s, name, FIELD_BYTES))
         return;
     write_varint(s, len);

@@ -4,6 +4,7 @@
 #include "gateway/internal.h"
 
 #include "backend/aws/text.h"
+#include "base/codec.h"
 #include "base/digest.h"
 #include "base/units.h"
 
@@ -14,36 +15,11 @@
 
 /* ---- targets ---- */
 
-static int text_hex(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    return -1;
-}
-
 bool gateway_decode(char *s, bool plus)
 {
-    char *to = s;
-    while (*s) {
-        int high = 0, low = 0;
-        bool escape = *s == '%';
-        if (escape &&
-            ((high = text_hex(s[1])) < 0 || (low = text_hex(s[2])) < 0 || high + low == 0))
-            return false;
-        if (escape)
-            *to++ = (char)(high * 16 + low);
-        else if (plus && *s == '+')
-            *to++ = ' ';
-        else
-            *to++ = *s;
-        s += escape ? 3 : 1;
-    }
-    *to = '\0';
-    return true;
+    for (char *c = s; plus && (c = strchr(c, '+'));)
+        *c = ' ';
+    return zc_percent_decode_strict(s);
 }
 
 int gateway_target_parse(const char *target, struct gateway_target *out)

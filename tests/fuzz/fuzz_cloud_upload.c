@@ -2,6 +2,7 @@
 /* The upload IDs, lists of parts and headers that clients of the S3 gateway send for a source in Google
  * Cloud Storage or Azure. */
 #include "backend/cloud/write.h"
+#include "base/hex.h"
 #include "base/json.h"
 
 #include <string.h>
@@ -26,7 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     cloud_upload_parse_parts(&w, text);
     for (size_t i = 0; i < w.n_parts; i++) {
         uint8_t id[CLOUD_PART_DIGITS_MAX / 2];
-        if (!cloud_decode_hex(w.parts[i], strlen(w.parts[i]) / 2, id))
+        if (!zc_hex_decode(w.parts[i], strlen(w.parts[i]) / 2, ZC_HEX_LOWER_CASE, id))
             abort();
     }
     json_decref(w.properties);

@@ -48,6 +48,7 @@ unit_tests = [
   ['backend/s3', 's3_text', [], [backend_dep]],
   ['backend/s3', 's3_write', ['httptest.c', 's3test.c', 's3store.c'], [backend_dep]],
   ['base', 'buf', [], [base_dep]],
+  ['base', 'codec', [], [base_dep]],
   ['base', 'digest', [], [base_dep]],
   ['base', 'error', [], [base_dep]],
   ['base', 'list', [], [base_dep]],
@@ -171,7 +172,7 @@ endif
 simulations = ['policy', 'ring_sim', 'vfs_scoreboard']
 
 # The thread sanitizer has nothing to find in these.
-on_one_thread = ['buf', 'csi', 'option_environment', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_checksum', 's3_profile', 'opt',
+on_one_thread = ['buf', 'codec', 'csi', 'option_environment', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_checksum', 's3_profile', 'opt',
   'option_spellings', 'environment', 'cgroup', 'limits', 'source', 'config_encodings', 'snapshot', 'state', 'store_names', 'shared_mtimes', 'attrs', 'identity', 'plan', 'mntinfo', 'progress', 'help', 'record', 'member_wire', 'member_frame', 'swim',
   'cluster_parts', 'cluster_membership_log', 'peer_directory', 'peer_health', 'peer_listing', 'peer_referral', 'own_links', 'proc', 'text']
 

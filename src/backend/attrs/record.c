@@ -51,13 +51,9 @@ void attrs_format(uint64_t id, const struct attrs_record *record, char text[ZC_A
 
 int attrs_parse(const char *text, uint64_t *id, struct attrs_record *record)
 {
-    uint8_t bytes[ATTRS_NUMBER + ATTRS_RECORD_BYTES] = {0};
-    for (size_t i = 0; i < 2 * sizeof(bytes); i++) {
-        int digit = zc_hex_value(text[i]);
-        if (digit < 0)
-            return -EBADMSG;
-        bytes[i / 2] = (uint8_t)(bytes[i / 2] << 4 | digit);
-    }
+    uint8_t bytes[ATTRS_NUMBER + ATTRS_RECORD_BYTES];
+    if (!zc_hex_decode(text, sizeof(bytes), ZC_HEX_LOWER_CASE, bytes))
+        return -EBADMSG;
     *id = attrs_get_number(bytes);
     *record = attrs_unpack(bytes + ATTRS_NUMBER);
     return 0;

@@ -14,10 +14,11 @@
  */
 #include "backend/aws/checksum.h"
 
+#include "base/codec.h"
+#include "base/hex.h"
 #include "net/client/net.h"
 
 #include <endian.h>
-#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <pthread.h>
 #include <string.h>
@@ -237,15 +238,11 @@ static uint64_t number_load(const uint8_t *in, size_t bytes)
 
 bool s3_checksum_decode(const struct s3_sum_kind *kind, const char *text, struct s3_checksum *out)
 {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    uint8_t raw[S3_SUM_MAX + 8];
-    size_t n = strlen(text), pad = (3 - kind->bytes % 3) % 3;
-    if (n != (kind->bytes + 2) / 3 * 4 || strspn(text, digits) != n - pad ||
-        strspn(text + n - pad, "=") != pad ||
-        EVP_DecodeBlock(raw, (const unsigned char *)text, (int)n) < 0)
+    struct s3_checksum c = {.kind = kind};
+    if (zc_base64_decode(text, strlen(text), ZC_BASE64_STANDARD, kind->bytes, c.bytes) !=
+        (ssize_t)kind->bytes)
         return false;
-    out->kind = kind;
-    memcpy(out->bytes, raw, kind->bytes);
+    *out = c;
     return true;
 }
 
@@ -253,14 +250,8 @@ bool s3_checksum_decode_hex(const struct s3_sum_kind *kind, const char *text, si
                             struct s3_checksum *out)
 {
     struct s3_checksum c = {.kind = kind};
-    if (len != 2 * kind->bytes)
+    if (len != 2 * kind->bytes || !zc_hex_decode(text, kind->bytes, ZC_HEX_ANY_CASE, c.bytes))
         return false;
-    for (size_t i = 0; i < len; i++) {
-        int digit = OPENSSL_hexchar2int((unsigned char)text[i]);
-        if (digit < 0)
-            return false;
-        c.bytes[i / 2] = (uint8_t)(c.bytes[i / 2] << 4 | digit);
-    }
     *out = c;
     return true;
 }

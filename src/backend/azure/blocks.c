@@ -9,6 +9,7 @@
 #include "backend/azure/internal.h"
 
 #include "base/digest.h"
+#include "base/hex.h"
 #include "base/xml.h"
 
 #include <endian.h>
@@ -37,7 +38,7 @@ void azure_add_block_id(struct zc_buf *out, const char *hex)
 {
     uint8_t id[BLOCK_ID_MAX];
     size_t n = strlen(hex) / 2;
-    cloud_decode_hex(hex, n, id);
+    zc_hex_decode(hex, n, ZC_HEX_LOWER_CASE, id);
     zc_base64_add(out, id, n, false);
 }
 

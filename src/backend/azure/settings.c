@@ -3,9 +3,9 @@
  * print. No message quotes the input. */
 #include "backend/azure/internal.h"
 
+#include "base/codec.h"
 #include "base/json.h"
 
-#include <openssl/evp.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -45,12 +45,8 @@ void azure_endpoint_account(const char *endpoint, char out[AZURE_ACCOUNT_MAX + 1
 
 size_t azure_key_decode(const char *base64, uint8_t out[AZURE_KEY_MAX])
 {
-    size_t digits = strspn(base64, LOWER_ALNUM "ABCDEFGHIJKLMNOPQRSTUVWXYZ+/");
-    size_t padding = strspn(base64 + digits, "="), n = digits + padding;
-    if (base64[n] || n % 4 || padding > 2 || n / 4 * 3 > AZURE_KEY_MAX ||
-        EVP_DecodeBlock(out, (const uint8_t *)base64, (int)n) <= 0)
-        return 0;
-    return n / 4 * 3 - padding;
+    ssize_t n = zc_base64_decode(base64, strlen(base64), ZC_BASE64_STANDARD, AZURE_KEY_MAX, out);
+    return n < 0 ? 0 : (size_t)n;
 }
 
 void azure_settings_free(struct azure_settings *s)

@@ -2,6 +2,8 @@
 /* JSON Web Tokens (RFC 7519): signed assertions for token services, and the claims of their tokens. */
 #include "backend/cloud/login.h"
 
+#include "base/codec.h"
+
 #include <openssl/err.h>
 #include <openssl/pem.h>
 
@@ -59,15 +61,10 @@ int cloud_jwt_sign(json_t *header, json_t *claims, const char *pem, struct zc_bu
 
 json_t *cloud_jwt_claims(const char *token)
 {
-    zc_autobuf struct zc_buf base64 = {0};
     const char *dot = strchr(token, '.');
-    if (!dot || zc_buf_add(&base64, dot + 1, strcspn(dot + 1, ".")) < 0)
+    zc_autofree char *claims = dot ? strndup(dot + 1, strcspn(dot + 1, ".")) : NULL;
+    if (!claims)
         return NULL;
-    for (char *c = base64.p; (c = strpbrk(c, "-_"));)
-        *c = *c == '-' ? '+' : '/';
-    zc_buf_add(&base64, "===", (4 - base64.len % 4) % 4);
-    zc_autofree char *text = calloc(1, base64.len + 1);
-    if (!text || EVP_DecodeBlock((uint8_t *)text, (const uint8_t *)base64.p, (int)base64.len) < 0)
-        return NULL;
-    return json_loads(text, 0, NULL);
+    ssize_t n = zc_base64_decode(claims, strlen(claims), ZC_BASE64_ANY, SIZE_MAX, claims);
+    return n < 0 ? NULL : json_loadb(claims, (size_t)n, 0, NULL);
 }

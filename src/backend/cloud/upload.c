@@ -79,7 +79,7 @@ int cloud_upload_parse_id(struct cloud_write *w, const char *id)
     zc_autofree char *bytes = malloc(digits / 2);
     if (!bytes)
         return -ENOMEM;
-    if (!cloud_decode_hex(id, digits / 2, bytes))
+    if (!zc_hex_decode(id, digits / 2, ZC_HEX_LOWER_CASE, bytes))
         return -EINVAL;
     json_auto_t *given = json_loadb(bytes + random, digits / 2 - random, 0, NULL);
     if (!given)

@@ -21,17 +21,6 @@ int cloud_random_hex(char *out, size_t n)
     return 0;
 }
 
-bool cloud_decode_hex(const char *hex, size_t n, void *out)
-{
-    for (size_t i = 0; i < n; i++) {
-        int high = zc_hex_value(hex[2 * i]), low = high < 0 ? -1 : zc_hex_value(hex[2 * i + 1]);
-        if (low < 0)
-            return false;
-        ((uint8_t *)out)[i] = (uint8_t)(high << 4 | low);
-    }
-    return true;
-}
-
 /* ---- steps ---- */
 
 /* Returns true if the store may have carried out a request that failed with `err`. */

@@ -109,8 +109,6 @@ void cloud_write_succeed(struct cloud_write *w);
 void cloud_write_prepare(struct cloud_write *w, cloud_write_fn *then);
 /* Writes 2 * n random hex digits and a NUL. Returns 0 or -EAGAIN. */
 int cloud_random_hex(char *out, size_t n);
-/* Decodes 2 * n hex digits into n bytes. Returns false if one of them is invalid. */
-bool cloud_decode_hex(const char *hex, size_t n, void *out);
 
 /* ---- checksum.c ---- */
 

@@ -11,6 +11,7 @@
 #include "backend/s3/write.h"
 
 #include "backend/aws/profile.h"
+#include "base/codec.h"
 #include "base/errtext.h"
 #include "base/log.h"
 #include "base/redact.h"
@@ -369,9 +370,8 @@ static int config_customer_key(struct s3 *s, const char *path, struct zc_error *
     if (n != S3_CUSTOMER_KEY) {
         while (n && memchr("\r\n ", raw[n - 1], 3))
             n--;
-        /* 44 characters with one '=' at their end */
-        if (mark >= n || n - mark != 44 || raw[n - 2] == '=' ||
-            EVP_DecodeBlock(raw, raw + mark, 44) != 33)
+        if (mark >= n || zc_base64_decode(text.p + mark, n - mark, ZC_BASE64_STANDARD,
+                                          S3_CUSTOMER_KEY, raw) != S3_CUSTOMER_KEY)
             return zc_error_set(
                 err, -EINVAL,
                 "the key file %s must have a key of 32 bytes, as they are or in base64 (UTF-8)",

@@ -2,6 +2,8 @@
 /* Encoding and decoding of recovery records, in the text format that record.h describes. */
 #include "data/staging/recovery/record.h"
 
+#include "base/codec.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
@@ -90,12 +92,6 @@ int stage_record_encode(const struct stage_record *r, struct zc_buf *out)
 
 /* ------------------------------------------------------------------ reading */
 
-static int hex_digit(char c)
-{
-    const char *digits = "0123456789ABCDEF", *at = c ? strchr(digits, c) : NULL;
-    return at ? (int)(at - digits) : -1;
-}
-
 /* One "KEY VALUE" line. Neither string is NUL-terminated. */
 struct field {
     const char *key, *value;
@@ -109,28 +105,12 @@ static bool field_is(const struct field *f, const char *key)
 
 int record_parse_value(const char *s, size_t n, char **out)
 {
-    char *text = malloc(n + 1), *to = text;
+    zc_autofree char *text = strndup(s, n);
     if (!text)
         return -ENOMEM;
-    for (size_t i = 0; i < n; i++) {
-        int high = -1, low = -1;
-        if (s[i] != '%') {
-            *to++ = s[i];
-            continue;
-        }
-        if (n - i > 2) {
-            high = hex_digit(s[i + 1]);
-            low = hex_digit(s[i + 2]);
-        }
-        if (high < 0 || low < 0 || high + low == 0) {
-            free(text);
-            return -EBADMSG;
-        }
-        *to++ = (char)(high * 16 + low);
-        i += 2;
-    }
-    *to = '\0';
-    *out = text;
+    if (!zc_percent_decode_strict(text))
+        return -EBADMSG;
+    *out = zc_steal_ptr(&text);
     return 0;
 }
 
