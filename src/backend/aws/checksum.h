@@ -4,6 +4,7 @@
 #define ZC_AWS_CHECKSUM_H
 
 #include "base/base.h"
+#include "base/crc.h"
 
 #define S3_SUM_MAX 64       /* bytes of the longest checksum, SHA-512 */
 #define S3_CHECKSUM_TEXT 92 /* buffer size for a checksum in base64 */
@@ -14,8 +15,7 @@ struct s3_sum_kind {
     size_t bytes;     /* length of a checksum */
     /* Private to checksum.c: */
     enum { S3_SUM_CRC, S3_SUM_OPENSSL, S3_SUM_XXH64, S3_SUM_XXH3_64, S3_SUM_XXH3_128 } method;
-    int table;     /* of a CRC: index of its lookup tables */
-    uint64_t poly; /* of a CRC: its polynomial, reflected */
+    enum zc_crc_kind crc; /* for S3_SUM_CRC */
 };
 
 /* Finds an algorithm by its name, in any case. Returns NULL if it is unknown. */

@@ -2,6 +2,8 @@
 /* See frame.h. A stream's encrypted frame binds its own head, then the label. */
 #include "cluster/gossip/frame.h"
 
+#include "base/crc.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -38,30 +40,12 @@ static int take_label(const uint8_t **p, size_t *n)
 
 /* ---- packets ---- */
 
-/* CRC-32 of IEEE 802.3, as in zlib. Half a byte at a time: packets have 1,400 bytes, and 16 words
-   need no table made at start. */
-static uint32_t crc32_ieee(const uint8_t *p, size_t n)
-{
-    static const uint32_t table[16] = {
-        0x00000000, 0x1db71064, 0x3b6e20c8, 0x26d930ac, 0x76dc4190, 0x6b6b51f4,
-        0x4db26158, 0x5005713c, 0xedb88320, 0xf00f9344, 0xd6d6a3e8, 0xcb61b38c,
-        0x9b64c2b0, 0x86d3d2d4, 0xa00ae278, 0xbdbdf21c,
-    };
-    uint32_t crc = UINT32_MAX;
-    for (size_t i = 0; i < n; i++) {
-        crc ^= p[i];
-        crc = crc >> 4 ^ table[crc & 15];
-        crc = crc >> 4 ^ table[crc & 15];
-    }
-    return ~crc;
-}
-
 int zc_frame_seal_packet(struct zc_keyring *keys, const uint8_t *p, size_t n, struct zc_buf *b)
 {
     uint8_t plain[HEAD + ZC_WIRE_PACKET_MAX];
     if (n > ZC_WIRE_PACKET_MAX)
         return -EMSGSIZE;
-    head_store(plain, ZC_WIRE_CRC, crc32_ieee(p, n));
+    head_store(plain, ZC_WIRE_CRC, (uint32_t)zc_crc(ZC_CRC32, 0, p, n));
     memcpy(plain + HEAD, p, n);
     zc_buf_add(b, label_head, LABEL_HEAD);
     return keys ? zc_crypt_seal(keys, (const uint8_t *)LABEL, LABEL_LEN, plain, HEAD + n, b)
@@ -77,7 +61,8 @@ int zc_frame_open_packet(struct zc_keyring *keys, const uint8_t *p, size_t n, st
     uint8_t *plain = (uint8_t *)b->p;
     if (r < 0 || b->len == 0 || plain[0] != ZC_WIRE_CRC) /* earlier releases put none on answers */
         return r;
-    bool good = b->len >= HEAD && head_number(plain) == crc32_ieee(plain + HEAD, b->len - HEAD);
+    bool good =
+        b->len >= HEAD && head_number(plain) == zc_crc(ZC_CRC32, 0, plain + HEAD, b->len - HEAD);
     b->len = good ? b->len - HEAD : 0;
     if (good)
         memmove(plain, plain + HEAD, b->len);

@@ -2,7 +2,7 @@
 /* WebHDFS operations on file data: OPEN, block locations and GETFILECHECKSUM. */
 #include "gateway/webhdfs/webhdfs.h"
 
-#include "backend/aws/checksum.h"
+#include "base/crc.h"
 #include "base/hex.h"
 #include "fs/vfs/identify.h"
 
@@ -185,10 +185,8 @@ static bool sum_piece(struct read_sum *s, size_t len)
 {
     size_t n = 0;
     for (size_t at = 0; at < len; at += SUM_CHUNK) {
-        struct s3_sum crc;
-        s3_sum_crc32c(&crc);
-        s3_sum_add(&crc, s->piece + at, ZC_MIN(len - at, (size_t)SUM_CHUNK));
-        s->crcs[n++] = htobe32((uint32_t)~crc.crc);
+        size_t chunk = ZC_MIN(len - at, (size_t)SUM_CHUNK);
+        s->crcs[n++] = htobe32((uint32_t)zc_crc(ZC_CRC32C, 0, s->piece + at, chunk));
     }
     return EVP_DigestUpdate(s->block, s->crcs, n * sizeof(s->crcs[0]));
 }
