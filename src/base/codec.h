@@ -16,8 +16,8 @@ enum zc_base64_form {
     ZC_BASE64_ANY,
 };
 
-/* Decodes n characters without whitespace into `out`, which may be `s`. Returns the number of bytes,
- * or -EINVAL if the text is malformed or holds more than `max` bytes. */
+/* Decodes n characters without whitespace into `out`, which may be `s` or lie before it. Returns
+ * the number of bytes, or -EINVAL if the text is malformed or holds more than `max` bytes. */
 ssize_t zc_base64_decode(const char *s, size_t n, enum zc_base64_form form, size_t max, void *out);
 
 /* Decodes %XX in place and returns the new length. Invalid escapes are left unchanged. */

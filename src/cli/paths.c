@@ -4,6 +4,7 @@
 #include "cli/paths.h"
 
 #include "base/text.h"
+#include "base/text_file.h"
 #include "control/client/pod.h"
 #include "control/client/target.h"
 #include "daemon/ctl_body.h"
@@ -167,13 +168,12 @@ static bool paths_has_line_ends(const char *line, size_t n)
 
 int zc_paths_add_line(struct zc_paths *p, char *line, size_t n, struct zc_error *err)
 {
-    size_t mark = p->line++ == 0 ? zc_text_bom_length(line, n) : 0;
-    if (mark == ZC_TEXT_UTF16)
-        return zc_error_set(err, -EINVAL, "the list is saved as UTF-16: save it as UTF-8");
-    if (memchr(line, 0, n))
-        return zc_error_set(err, -EINVAL, "the list has a NUL byte: write one path per line");
-    line += mark;
-    n -= mark;
+    const char *text = line;
+    if (p->line++ == 0 ? zc_text_decode(&text, &n, NULL) < 0 : memchr(line, 0, n) != NULL)
+        return zc_error_set(err, -EINVAL,
+                            "the list has a NUL byte or is saved as UTF-16: save it as UTF-8, with "
+                            "one path per line");
+    line += text - line;
     while (n && (line[n - 1] == '\n' || line[n - 1] == '\r'))
         n--;
     line[n] = 0;

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/plural.h"
 #include "base/text.h"
+#include "base/text_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -144,11 +145,7 @@ int gateway_keys_parse(char *text, const char *name, bool allow_other, struct ga
         const char *line = at;
         size_t n = zc_text_line(at, left, &next);
         /* A concatenation of key files can have a byte order mark on any line. */
-        size_t mark = zc_text_bom_length(line, n);
-        if (mark != ZC_TEXT_UTF16) {
-            line += mark;
-            n -= mark;
-        }
+        zc_text_decode(&line, &n, NULL);
         zc_text_trim(&line, &n);
         at[line - at + (ptrdiff_t)n] = '\0';
         if (n == 0 || *line == '#')
@@ -176,6 +173,7 @@ int gateway_keys_load(const char *path, bool allow_other, struct gateway_keys **
                       struct zc_error *err)
 {
     struct stat st;
+    zc_autosecret struct zc_buf text = {0};
     zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0 || fstat(fd, &st) < 0)
         return zc_error_set(err, -errno, "cannot read %.300s: %s", path, strerror(errno));
@@ -183,21 +181,8 @@ int gateway_keys_load(const char *path, bool allow_other, struct gateway_keys **
         return zc_error_set(err, -EPERM,
                             "%.300s can be read by other users: protect the keys with 'chmod 600'",
                             path);
-    zc_autofree char *text = calloc(1, KEYS_FILE_MAX + 1);
-    if (!text)
-        return zc_error_set(err, -ENOMEM, "out of memory");
-    ssize_t n, all = 0;
-    while (all < (ssize_t)KEYS_FILE_MAX &&
-           (n = read(fd, text + all, KEYS_FILE_MAX - (size_t)all)) > 0)
-        all += n;
-    int r;
-    if (zc_text_bom_length(text, (size_t)all) == ZC_TEXT_UTF16 || strlen(text) != (size_t)all)
-        r = zc_error_set(err, -EINVAL,
-                         "%.300s is saved as UTF-16, or has a NUL byte: save it as UTF-8", path);
-    else
-        r = gateway_keys_parse(text, path, allow_other, out, err);
-    explicit_bzero(text, (size_t)all);
-    return r;
+    int r = zc_text_read_fd(fd, path, KEYS_FILE_MAX, &text, err);
+    return r < 0 ? r : gateway_keys_parse(text.p, path, allow_other, out, err);
 }
 
 struct gateway_keys *gateway_keys_for_uid(uint32_t uid)

@@ -5,7 +5,7 @@
 
 #include "base/state.h"
 #include "base/thread.h"
-#include "base/text.h"
+#include "base/text_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -80,27 +80,13 @@ static struct zc_server_cert *gateway_server_cert(void *user)
     return g->cert;
 }
 
-static int pem_read(const char *path, char **out, struct zc_error *err)
-{
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    zc_autofree char *text = calloc(1, GATEWAY_PEM_MAX + 1);
-    if (fd < 0 || (text && read(fd, text, GATEWAY_PEM_MAX) < 0))
-        return zc_error_set(err, -errno, "cannot read %.300s: %s", path, strerror(errno));
-    if (!text)
-        return zc_error_set(err, -ENOMEM, "out of memory");
-    if (zc_text_bom_length(text, GATEWAY_PEM_MAX) == ZC_TEXT_UTF16)
-        return zc_error_set(err, -EINVAL, "%.300s is saved as UTF-16: save it as UTF-8", path);
-    *out = zc_steal_ptr(&text);
-    return 0;
-}
-
 static int gateway_cert(struct zc_gateway *g, struct zc_error *err)
 {
-    zc_autofree char *cert = NULL, *key = NULL;
-    int r = pem_read(g->cfg.cert, &cert, err);
+    zc_autosecret struct zc_buf cert = {0}, key = {0};
+    int r = zc_text_read(g->cfg.cert, GATEWAY_PEM_MAX, &cert, err);
     if (r == 0)
-        r = pem_read(g->cfg.key, &key, err);
-    return r < 0 ? r : zc_server_cert_new(cert, key, &g->cert, err);
+        r = zc_text_read(g->cfg.key, GATEWAY_PEM_MAX, &key, err);
+    return r < 0 ? r : zc_server_cert_new(cert.p, key.p, &g->cert, err);
 }
 
 int zc_gateway_check(const struct zc_gateway_config *cfg, struct zc_error *err)

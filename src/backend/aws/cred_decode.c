@@ -11,6 +11,7 @@
 #include "backend/aws/provider.h"
 #include "backend/aws/text.h"
 #include "base/text.h"
+#include "base/text_file.h"
 #include "base/timestamp.h"
 #include "base/xml.h"
 
@@ -71,10 +72,9 @@ static int decode_check(struct s3_fields *f, const char *const names[3], struct 
 /* Some shells put a byte order mark before what they write. */
 static json_t *decode_object(const char *p, size_t n)
 {
-    size_t mark = zc_text_bom_length(p, n);
-    if (mark == ZC_TEXT_UTF16)
+    if (zc_text_decode(&p, &n, NULL) < 0)
         return NULL;
-    json_t *o = json_loadb(p + mark, n - mark, JSON_REJECT_DUPLICATES, NULL);
+    json_t *o = json_loadb(p, n, JSON_REJECT_DUPLICATES, NULL);
     if (o && !json_is_object(o)) {
         json_decref(o);
         o = NULL;

@@ -8,9 +8,9 @@
 #include "backend/aws/text.h"
 
 #include "base/backoff.h"
-#include "base/errtext.h"
 #include "base/release.h"
 #include "base/text.h"
+#include "base/text_file.h"
 #include "net/client/foreign.h"
 
 #include <arpa/inet.h>
@@ -248,19 +248,15 @@ char *s3_service_url(const struct s3_profile *p, const char *env, enum s3_settin
 int s3_token_file(const char *path, const char *what, char **out, struct zc_error *why)
 {
     zc_autosecret struct zc_buf text = {0};
-    int r = zc_secret_read(path, TOKEN_FILE_MAX, &text);
-    if (r < 0)
+    struct zc_error e;
+    if (zc_text_read(path, TOKEN_FILE_MAX, &text, &e) < 0)
         return zc_error_set(why, -EACCES, "%s %.300s cannot be read: %s", what, path,
-                            zc_errtext(-r));
-    size_t n = text.len, mark = zc_text_bom_length(text.p, n);
-    if (mark == ZC_TEXT_UTF16)
-        return zc_error_set(why, -EACCES, "%s %.300s is saved as UTF-16: save it as UTF-8", what,
-                            path);
-    while (n > mark && memchr("\r\n ", text.p[n - 1], 3))
-        text.p[--n] = '\0';
-    if (strlen(text.p) != n || !s3_token_ok(text.p + mark, TOKEN_FILE_MAX))
+                            zc_error_reason(&e));
+    while (text.len && strchr("\r\n ", text.p[text.len - 1]))
+        text.p[--text.len] = '\0';
+    if (!s3_token_ok(text.p, TOKEN_FILE_MAX))
         return zc_error_set(why, -EACCES, "%s %.300s %s", what, path,
-                            n > mark ? "does not hold one line of text" : "is empty");
-    *out = strdup(text.p + mark);
+                            text.len ? "does not hold one line of text" : "is empty");
+    *out = strdup(text.p);
     return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }

@@ -6,9 +6,9 @@
 #include "backend/aws/profile.h"
 
 #include "backend/aws/text.h"
-#include "base/errtext.h"
 #include "base/buf.h"
 #include "base/text.h"
+#include "base/text_file.h"
 #include "net/client/text.h"
 
 #include <ctype.h>
@@ -302,14 +302,15 @@ static int profile_parse(const char *text, size_t n, bool config, const char *na
 
 /* AWS's tools pass over a file that they may not read, too: it may be another user's, below a HOME
    that was inherited, or a folder that a container's engine made. */
-static int profile_unread(const char *path, int e, struct s3_profile *p, struct zc_error *err)
+static int profile_unread(const char *path, int e, const char *reason, struct s3_profile *p,
+                          struct zc_error *err)
 {
     if (e == ENOENT || e == ENOTDIR)
         return 0;
     if (e != EACCES && e != EPERM && e != EISDIR && e != ELOOP)
-        return zc_error_set(err, -e, "%s cannot be read: %s", path, zc_errtext(e));
+        return zc_error_set(err, -e, "%s cannot be read: %s", path, reason);
     if (!p->unread)
-        p->unread = zc_text_format("%s cannot be read: %s", path, zc_errtext(e));
+        p->unread = zc_text_format("%s cannot be read: %s", path, reason);
     return 0;
 }
 
@@ -317,13 +318,11 @@ int s3_profile_read(const char *path, bool config, const char *name, struct s3_p
                     struct zc_error *err)
 {
     zc_autosecret struct zc_buf text = {0};
-    int e = zc_secret_read(path, PROFILE_FILE_MAX, &text);
+    struct zc_error why;
+    int e = zc_text_read(path, PROFILE_FILE_MAX, &text, &why);
     if (e < 0)
-        return profile_unread(path, -e, p, err);
-    size_t mark = zc_text_bom_length(text.p, text.len);
-    if (mark == ZC_TEXT_UTF16)
-        return zc_error_set(err, -EINVAL, "%s is saved as UTF-16: save it as UTF-8", path);
-    e = profile_parse(text.p + mark, text.len - mark, config, name, p);
+        return profile_unread(path, -e, zc_error_reason(&why), p, err);
+    e = profile_parse(text.p, text.len, config, name, p);
     if (!p->found && !p->unread && !s3_text_utf8(text.p, text.len))
         p->unread = zc_text_format("%s is not saved as UTF-8", path);
     return e < 0 ? zc_error_set(err, e, "%s: %s", path, strerror(-e)) : 0;

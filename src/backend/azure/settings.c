@@ -5,6 +5,7 @@
 
 #include "base/codec.h"
 #include "base/json.h"
+#include "base/text_file.h"
 
 #include <stdio.h>
 #include <strings.h>
@@ -219,8 +220,10 @@ int zc_azure_check_untrusted(const char *text, struct zc_error *err)
 {
     azure_autosettings struct azure_settings s = {0};
     struct zc_url url;
-    size_t mark = zc_text_bom_length(text, strlen(text));
-    int r = azure_settings_parse(mark == ZC_TEXT_UTF16 ? "" : text + mark, &s, err);
+    size_t n = strlen(text);
+    int r = zc_text_decode(&text, &n, err);
+    if (r == 0)
+        r = azure_settings_parse(text, &s, err);
     if (r < 0 || !s.endpoint)
         return r;
     if (zc_url_parse(s.endpoint, &url) < 0 || !url.tls ||

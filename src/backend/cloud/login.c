@@ -3,8 +3,8 @@
 #include "backend/cloud/login.h"
 
 #include "base/digest.h"
-#include "base/errtext.h"
 #include "base/json.h"
+#include "base/text_file.h"
 #include "base/units.h"
 
 #include <sys/stat.h>
@@ -89,20 +89,14 @@ const char *cloud_variable(const char *name)
 
 int cloud_read_secret(const char *path, struct zc_buf *out, struct zc_error *why)
 {
-    int r = zc_secret_read(path, LOGIN_FILE_MAX, out);
+    struct zc_error e;
+    int r = zc_text_read(path, LOGIN_FILE_MAX, out, &e);
     if (r < 0 && strpbrk(path, "{\n"))
         return zc_error_set(why, -EACCES,
                             "credentials were given in place of a file name: save them in a file");
     if (r < 0)
         return zc_error_set(why, -EACCES, "the credential file %.300s cannot be read: %s", path,
-                            zc_errtext(-r));
-    size_t mark = zc_text_bom_length(out->p, out->len);
-    if (mark == ZC_TEXT_UTF16 || strlen(out->p) != out->len)
-        return zc_error_set(why, -EACCES,
-                            "the credential file %.300s is UTF-16 or binary: save it as UTF-8 text",
-                            path);
-    out->len -= mark;
-    memmove(out->p, out->p + mark, out->len + 1);
+                            zc_error_reason(&e));
     return 0;
 }
 

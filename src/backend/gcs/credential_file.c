@@ -4,6 +4,7 @@
 #include "backend/gcs/internal.h"
 
 #include "base/json.h"
+#include "base/text_file.h"
 
 #include <stdio.h>
 
@@ -248,8 +249,8 @@ int gcs_login_from_file(struct cloud_login *l, struct s3_keys **out, struct zc_e
 
 int zc_gcs_check_untrusted(const char *text, struct zc_error *err)
 {
-    size_t mark = zc_text_bom_length(text, strlen(text));
-    json_auto_t *file = mark == ZC_TEXT_UTF16 ? NULL : json_loads(text + mark, 0, NULL);
+    size_t n = strlen(text);
+    json_auto_t *file = zc_text_decode(&text, &n, NULL) < 0 ? NULL : json_loads(text, 0, NULL);
     const struct file_type *type = file_type_of(file);
     const char *uri = file_optional(file, "token_uri", TOKEN_URI);
     if (!type || !type->self_contained)

@@ -5,8 +5,7 @@
  */
 #include "backend/hdfs/internal.h"
 
-#include "base/errtext.h"
-#include "base/text.h"
+#include "base/text_file.h"
 
 #include <errno.h>
 #include <jansson.h>
@@ -38,11 +37,6 @@ static void login_token(struct zc_buf *out, const char *s, size_t n)
 int hdfs_login_parse(const char *text, size_t n, char **header)
 {
     static const char space[] = " \t\r\n";
-    size_t mark = zc_text_bom_length(text, n);
-    if (mark == ZC_TEXT_UTF16)
-        return -EILSEQ;
-    text += mark;
-    n -= mark;
     zc_autobuf struct zc_buf b = {0};
     while (n && memchr(space, text[n - 1], 4))
         n--;
@@ -71,14 +65,11 @@ int hdfs_login_parse(const char *text, size_t n, char **header)
 int hdfs_login_read(const char *path, char **header, struct zc_error *err)
 {
     zc_autosecret struct zc_buf text = {0};
-    int r = zc_secret_read(path, LOGIN_MAX, &text);
-    if (r < 0)
+    struct zc_error e;
+    if (zc_text_read(path, LOGIN_MAX, &text, &e) < 0)
         return zc_error_set(err, -EACCES, "the login file %.300s cannot be read: %s", path,
-                            zc_errtext(-r));
-    r = hdfs_login_parse(text.p, text.len, header);
-    if (r == -EILSEQ)
-        return zc_error_set(err, -EACCES,
-                            "the login file %.300s is saved as UTF-16: save it as UTF-8", path);
+                            zc_error_reason(&e));
+    int r = hdfs_login_parse(text.p, text.len, header);
     if (r == -EBADMSG)
         return zc_error_set(err, -EACCES,
                             "the login file %.300s has neither USER:PASSWORD in one line nor a "

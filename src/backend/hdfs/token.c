@@ -9,6 +9,7 @@
 #include "backend/hdfs/token.h"
 
 #include "base/text.h"
+#include "base/text_file.h"
 #include "net/client/text.h"
 
 #include <errno.h>
@@ -209,20 +210,17 @@ int hdfs_token_parse(const void *data, size_t n, const struct hdfs_token_for *wh
                : p[4] == 1 ? token_parse_proto(in, who, out, err)
                            : -EBADMSG;
     }
-    size_t mark = zc_text_bom_length(data, n);
-    if (mark == ZC_TEXT_UTF16)
+    const char *text = data;
+    if (zc_text_decode(&text, &n, err) < 0)
         return -EILSEQ;
-    p += mark;
-    n -= mark;
-    while (n && strchr(" \t\r\n", p[n - 1]) && p[n - 1])
+    while (n && strchr(" \t\r\n", text[n - 1]))
         n--;
     if (n < 16 || n > TOKEN_MAX)
         return -EBADMSG;
     for (size_t i = 0; i < n; i++) {
-        if (!p[i] ||
-            !strchr("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_=", p[i]))
+        if (!strchr("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_=", text[i]))
             return -EBADMSG;
     }
-    *out = strndup((const char *)p, n);
+    *out = strndup(text, n);
     return *out ? 0 : -ENOMEM;
 }

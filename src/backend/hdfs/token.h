@@ -22,7 +22,8 @@ struct hdfs_token_for {
  * frees it. The file is a Hadoop token file (HDTS, as written by YARN, `hdfs fetchdt` and `hadoop
  * dtutil`) or the token as text. Among several tokens it picks the one for this nameservice or
  * address, or else the only one for this host, or else the only one in the file. Returns -ENOENT if
- * there is no HDFS token, -EBADMSG, or -ENOTUNIQ with the available services in `err`. */
+ * there is no HDFS token, -EBADMSG, -EILSEQ with the message of zc_text_decode, or -ENOTUNIQ with
+ * the available services in `err`. */
 int hdfs_token_parse(const void *p, size_t n, const struct hdfs_token_for *who, char **out,
                      struct zc_error *err);
 

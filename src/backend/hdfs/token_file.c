@@ -98,7 +98,7 @@ static void names_look_up(struct hdfs_token_file *x)
 int hdfs_token_file_read(struct hdfs_token_file *x, char **token, struct zc_error *err)
 {
     zc_autosecret struct zc_buf text = {0};
-    struct zc_error services = {0};
+    struct zc_error why = {0};
     int r = zc_secret_read(x->path, ZC_MIB, &text);
     if (r < 0)
         return zc_error_set(err, -EACCES, "the token file %.300s cannot be read: %s", x->path,
@@ -106,12 +106,12 @@ int hdfs_token_file_read(struct hdfs_token_file *x, char **token, struct zc_erro
     names_look_up(x);
     const struct hdfs_token_for who = {x->name, (const char *const *)x->hosts, x->n, x->ports,
                                        x->n_ports};
-    r = hdfs_token_parse(text.p, text.len, &who, token, &services);
+    r = hdfs_token_parse(text.p, text.len, &who, token, &why);
     if (r == 0 || r == -ENOMEM)
         return r;
     if (r == -EILSEQ)
-        return zc_error_set(err, -EACCES,
-                            "the token file %.300s is saved as UTF-16: save it as UTF-8", x->path);
+        return zc_error_set(err, -EACCES, "the token file %.300s is not in Hadoop's format, and %s",
+                            x->path, why.text);
     if (r == -ENOENT)
         return zc_error_set(err, -EACCES, "the token file %.300s has no delegation token of HDFS",
                             x->path);
@@ -119,7 +119,7 @@ int hdfs_token_file_read(struct hdfs_token_file *x, char **token, struct zc_erro
         return zc_error_set(err, -EACCES,
                             "the token file %.200s has tokens of HDFS for several services, and "
                             "which is for %.200s is not clear: %.600s",
-                            x->path, x->name, services.text);
+                            x->path, x->name, why.text);
     return zc_error_set(err, -EACCES,
                         "the token file %.300s is not one that can be read: neither Hadoop's "
                         "nor the text of a token",

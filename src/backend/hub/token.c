@@ -8,6 +8,7 @@
 #include "backend/hub/internal.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "base/text_file.h"
 #include "net/client/text.h"
 
 #include <sys/stat.h>
@@ -55,8 +56,7 @@ static char *token_default_file(void)
 /* huggingface_hub takes whitespace for no token. `echo $HF_TOKEN >FILE` can leave a line break. */
 static bool token_is_blank(const char *text, size_t n)
 {
-    size_t mark = zc_text_bom_length(text, n);
-    return mark != ZC_TEXT_UTF16 && mark + strspn(text + mark, " \t\r\n") == n;
+    return zc_text_decode(&text, &n, NULL) == 0 && strspn(text, " \t\r\n") == n;
 }
 
 static bool token_has_variable(const char *name)

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/redact.h"
 #include "base/text.h"
+#include "base/text_file.h"
 #include "base/units.h"
 
 #include <errno.h>
@@ -366,12 +367,14 @@ static int config_customer_key(struct s3 *s, const char *path, struct zc_error *
     if (r < 0 && r != -EFBIG)
         return zc_error_set(err, r, "the key file %s cannot be read: %s", path, zc_errtext(-r));
     uint8_t *raw = (uint8_t *)text.p;
-    size_t n = text.len, mark = zc_text_bom_length(text.p, n); /* of an editor, before the base64 */
+    const char *base64 = text.p;
+    size_t n = text.len;
     if (n != S3_CUSTOMER_KEY) {
-        while (n && memchr("\r\n ", raw[n - 1], 3))
+        while (n && memchr("\r\n ", base64[n - 1], 3))
             n--;
-        if (mark >= n || zc_base64_decode(text.p + mark, n - mark, ZC_BASE64_STANDARD,
-                                          S3_CUSTOMER_KEY, raw) != S3_CUSTOMER_KEY)
+        if (zc_text_decode(&base64, &n, NULL) < 0 ||
+            zc_base64_decode(base64, n, ZC_BASE64_STANDARD, S3_CUSTOMER_KEY, raw) !=
+                S3_CUSTOMER_KEY)
             return zc_error_set(
                 err, -EINVAL,
                 "the key file %s must have a key of 32 bytes, as they are or in base64 (UTF-8)",

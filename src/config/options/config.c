@@ -8,11 +8,10 @@
 #include "config/options/config.h"
 
 #include "base/text.h"
+#include "base/text_file.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
-#include <sys/stat.h>
 
 /* Takes blanks off both ends, in place. */
 static char *config_trim(char *s)
@@ -105,24 +104,21 @@ static int config_line(char *s, const struct zc_config_ops *ops, void *user, uns
     return value ? ops->setting(user, name, value, line, err) : -EINVAL;
 }
 
-int zc_config_parse(const char *file, const char *text, size_t n, const struct zc_config_ops *ops,
-                    void *user, struct zc_error *err)
+int zc_config_read(const char *file, const struct zc_config_ops *ops, void *user,
+                   struct zc_error *err)
 {
-    const char *end = text + n;
+    zc_autosecret struct zc_buf all = {0};
+    int e = zc_text_read(file, ZC_CONFIG_MAX, &all, err);
+    if (e < 0)
+        return e;
+    const char *text = all.p, *end = text + all.len;
     bool in_section = false;
     char buf[ZC_CONFIG_LINE_MAX];
-    size_t mark = zc_text_bom_length(text, n);
-    if (mark == ZC_TEXT_UTF16)
-        return zc_error_set(err, -EINVAL, "%.300s:1: the file is saved as UTF-16: save it as UTF-8",
-                            file);
-    text += mark;
     for (unsigned line = 1; text < end; line++) {
         size_t next, len = zc_text_line(text, (size_t)(end - text), &next);
         int r = 0;
         if (len >= sizeof(buf))
             r = zc_error_set(err, -EINVAL, "the line is longer than %d bytes", ZC_CONFIG_LINE_MAX);
-        else if (memchr(text, 0, len))
-            r = zc_error_set(err, -EINVAL, "the line has a NUL byte: this is not a text file");
         if (r == 0) {
             memcpy(buf, text, len);
             buf[len] = 0;
@@ -135,32 +131,4 @@ int zc_config_parse(const char *file, const char *text, size_t n, const struct z
         text += next;
     }
     return 0;
-}
-
-int zc_config_read(const char *file, const struct zc_config_ops *ops, void *user,
-                   struct zc_error *err)
-{
-    struct stat st;
-    zc_autoclose int fd = open(file, O_RDONLY | O_CLOEXEC);
-    if (fd < 0 || fstat(fd, &st) < 0)
-        return zc_error_set(err, -errno, "cannot read '%.300s': %s", file, strerror(errno));
-    if (S_ISDIR(st.st_mode))
-        return zc_error_set(err, -EISDIR, "cannot read '%.300s': it is a directory", file);
-    zc_autofree char *text = malloc(ZC_CONFIG_MAX + 1);
-    size_t n = 0;
-    ssize_t got = 1;
-    while (text && got > 0 && n <= ZC_CONFIG_MAX) {
-        got = read(fd, text + n, ZC_CONFIG_MAX + 1 - n);
-        if (got < 0 && errno == EINTR)
-            got = 1;
-        else if (got > 0)
-            n += (size_t)got;
-    }
-    if (!text)
-        return zc_error_set(err, -ENOMEM, "no memory");
-    if (got < 0)
-        return zc_error_set(err, -errno, "cannot read '%.300s': %s", file, strerror(errno));
-    if (n > ZC_CONFIG_MAX)
-        return zc_error_set(err, -EFBIG, "'%.300s' is larger than 1 MiB", file);
-    return zc_config_parse(file, text, n, ops, user, err);
 }

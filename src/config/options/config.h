@@ -24,12 +24,8 @@ struct zc_config_ops {
                    struct zc_error *err);
 };
 
-/* Parses the text of a configuration file; `file` names it in messages. Returns 0, -EINVAL with a
+/* Reads and parses a configuration file. Returns 0, an error of zc_text_read, -EINVAL with a
  * message that starts with "file:line: ", or a callback's error. */
-int zc_config_parse(const char *file, const char *text, size_t n, const struct zc_config_ops *ops,
-                    void *user, struct zc_error *err);
-/* Like zc_config_parse, but reads the file. Returns -errno with a message if the file cannot be
- * read. */
 int zc_config_read(const char *file, const struct zc_config_ops *ops, void *user,
                    struct zc_error *err);
 

@@ -366,10 +366,6 @@ static void logins_are_read(void **state)
     static const char *const cases[][2] = {
         {"ann:secret\n", "Authorization: Basic YW5uOnNlY3JldA=="},
         {" a:b c\r\n", "Authorization: Basic YTpiIGM="},
-        {"\xef\xbb\xbf"
-         "ann:secret\r\n",
-         "Authorization: Basic YW5uOnNlY3JldA=="},
-        {"\xef\xbb\xbf{\"access_token\":\"eyJ\"}", "Authorization: Bearer eyJ"},
         {"eyJh.eyJz.c2ln-_\n", "Authorization: Bearer eyJh.eyJz.c2ln-_"},
         {"{\"expires_in\":1,\"access_token\":\"eyJ\"}", "Authorization: Bearer eyJ"},
         {"", NULL},
@@ -387,11 +383,6 @@ static void logins_are_read(void **state)
             assert_string_equal(header, cases[i][1]);
         free(header);
     }
-    char *none = NULL;
-    assert_int_equal(hdfs_login_parse("\xff\xfe"
-                                      "a\0:\0b\0",
-                                      8, &none),
-                     -EILSEQ);
 }
 
 /* Nobody named it: it helps with clusters that it knows, and harms no others. */

@@ -5,6 +5,8 @@
  * the examples in the AWS CLI user guide and in Hadoop's page on HDFS with several NameNodes.
  */
 #include "backend/hdfs/conf.h"
+#include "backend/hdfs/internal.h"
+#include "backend/hdfs/token.h"
 #include "backend/aws/profile.h"
 #include "config/source/plan.h"
 #include "unit.h"
@@ -217,9 +219,42 @@ static int read_site(const char *path, struct zc_error *err)
     return r;
 }
 
+static int expect_login(const char *path, const char *want, struct zc_error *err)
+{
+    zc_autofree char *header = NULL;
+    int r = hdfs_login_read(path, &header, err);
+    if (r == 0)
+        assert_string_equal(header, want);
+    return r;
+}
+
+static int read_password(const char *path, struct zc_error *err)
+{
+    return expect_login(path, "Authorization: Basic YW5uOnNlY3JldA==", err);
+}
+
+static int read_knox_token(const char *path, struct zc_error *err)
+{
+    return expect_login(path, "Authorization: Bearer eyJ", err);
+}
+
+static int read_delegation_token(const char *path, struct zc_error *err)
+{
+    zc_autosecret struct zc_buf text = {0};
+    zc_autofree char *token = NULL;
+    assert_int_equal(zc_secret_read(path, ZC_KIB, &text), 0);
+    int r = hdfs_token_parse(text.p, text.len, &(struct hdfs_token_for){0}, &token, err);
+    if (r == 0)
+        assert_string_equal(token, "HAADYW5uA2FubgCKAY-_");
+    return r;
+}
+
 static void files_of_hadoop(void **state)
 {
     in_all_ways(site, read_site);
+    in_all_ways("ann:secret\n", read_password);
+    in_all_ways("{\"access_token\":\"eyJ\"}\n", read_knox_token);
+    in_all_ways("HAADYW5uA2FubgCKAY-_\n", read_delegation_token);
 }
 
 /* ---- zcache ---- */
