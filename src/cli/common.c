@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "base/redact.h"
+#include "base/replace.h"
 #include "base/text.h"
 #include "control/client/client.h"
 #include "control/client/target.h"
@@ -117,23 +118,39 @@ int zc_cli_enter(const char *namespace, struct zc_error *err)
     return 0;
 }
 
+struct output_file {
+    mode_t mode;
+    int (*fill)(void *user, FILE *to, struct zc_error *err);
+    void *user;
+    struct zc_error *err;
+    int filled; /* the result of `fill`, which has its own message */
+};
+
+static int output_write(void *user, int fd)
+{
+    struct output_file *o = user;
+    zc_autoclose int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+    FILE *to = copy < 0 ? NULL : fdopen(copy, "w");
+    if (!to)
+        return -errno;
+    fchmod(zc_steal_fd(&copy), o->mode);
+    int r = o->filled = o->fill(o->user, to, o->err);
+    if (r == 0 && (fflush(to) != 0 || ferror(to)))
+        r = errno ? -errno : -EIO;
+    fclose(to);
+    return r;
+}
+
 /* The temporary file's name does not end in .prom, so a metrics collector ignores it. */
 int zc_cli_replace(const char *path, mode_t mode,
                    int (*fill)(void *user, FILE *to, struct zc_error *err), void *user,
                    struct zc_error *err)
 {
-    zc_autobuf struct zc_buf temp = {0};
-    int fd = zc_buf_addf(&temp, "%s.XXXXXX", path) < 0 ? -1 : mkostemp(temp.p, O_CLOEXEC);
-    FILE *to = fd < 0 ? NULL : fdopen(fd, "w");
-    if (!to)
-        return zc_error_set(err, -errno, "cannot write '%s': %s", path, strerror(errno));
-    fchmod(fd, mode);
-    int r = fill(user, to, err);
-    if (r == 0 && (fflush(to) != 0 || ferror(to) || rename(temp.p, path) < 0))
-        r = zc_error_set(err, -errno, "cannot write '%s': %s", path, strerror(errno));
-    fclose(to);
-    if (r < 0)
-        unlink(temp.p);
+    struct output_file o = {mode, fill, user, err};
+    int r =
+        zc_replace_with(&(struct zc_replacement){AT_FDCWD, path, .shared = true}, output_write, &o);
+    if (r < 0 && o.filled == 0)
+        return zc_error_set(err, r, "cannot write '%s': %s", path, strerror(-r));
     return r;
 }
 

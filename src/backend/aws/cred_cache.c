@@ -12,6 +12,7 @@
 #include "base/errtext.h"
 #include "base/hex.h"
 #include "base/log.h"
+#include "base/replace.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -57,17 +58,13 @@ int s3_login_read(const struct s3_login *l, struct zc_buf *text, struct zc_error
 
 void s3_login_write(const struct s3_login *l, const json_t *file)
 {
-    zc_autofree char *tmp = zc_text_format("%s.XXXXXX", l->path);
     if (access(l->path, F_OK) < 0)
         return;
-    /* mkostemp creates the file with mode 0600. */
-    zc_autoclose int fd = tmp ? mkostemp(tmp, O_CLOEXEC) : -1;
-    if (fd >= 0 && json_dumpfd(file, fd, JSON_INDENT(2)) == 0 && fsync(fd) == 0 &&
-        rename(tmp, l->path) == 0)
-        return;
-    zc_warn("the renewed login cannot be written to %s: %s", l->path, zc_errtext(errno));
-    if (fd >= 0)
-        unlink(tmp);
+    const struct zc_replacement login = {AT_FDCWD, l->path, .shared = true, .sync = true};
+    zc_autosecret_string char *text = json_dumps(file, JSON_INDENT(2));
+    int r = text ? zc_replace(&login, text, strlen(text)) : -ENOMEM;
+    if (r < 0)
+        zc_warn("the renewed login cannot be written to %s: %s", l->path, zc_errtext(-r));
 }
 
 /* ---- cached role sessions ---- */

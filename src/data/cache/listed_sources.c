@@ -7,6 +7,7 @@
 #include "base/at.h"
 #include "base/json.h"
 #include "base/log.h"
+#include "base/replace.h"
 #include "data/cache/cache_priv.h"
 
 #include <errno.h>
@@ -15,7 +16,6 @@
 #include <string.h>
 
 #define LISTED_FILE "listed.sources"
-#define LISTED_TEMPORARY LISTED_FILE ".new"
 #define LISTED_MAX 4096 /* locations; the record then starts again */
 
 bool zc_cache_is_kept(const struct zc_cache *c)
@@ -49,21 +49,10 @@ static json_t *listed_read(struct zc_cache *c)
     return json_is_object(record) ? json_incref(record) : json_object();
 }
 
-static int listed_create(int dir, const char *name, const char *text)
-{
-    zc_autoclose int fd =
-        openat(dir, name, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    return fd < 0 ? -1 : dprintf(fd, "%s", text);
-}
-
 static bool listed_write(int dir, const json_t *record)
 {
     zc_autofree char *text = json_dumps(record, JSON_COMPACT);
-    if (text && listed_create(dir, LISTED_TEMPORARY, text) > 0 &&
-        renameat(dir, LISTED_TEMPORARY, dir, LISTED_FILE) == 0)
-        return true;
-    unlinkat(dir, LISTED_TEMPORARY, 0);
-    return false;
+    return text && zc_replace(&(struct zc_replacement){dir, LISTED_FILE}, text, strlen(text)) == 0;
 }
 
 int64_t zc_cache_add_listed_source(struct zc_cache *c, const char *location)
@@ -79,6 +68,13 @@ int64_t zc_cache_add_listed_source(struct zc_cache *c, const char *location)
         json_object_clear(record);
     bool added = json_object_set_new(record, location, json_integer(since_ns)) == 0;
     return added && listed_write(c->store->dirfd, record) ? since_ns : INT64_MAX;
+}
+
+static bool listed_empty(int dir)
+{
+    zc_autoclose int fd =
+        openat(dir, LISTED_FILE, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    return fd >= 0;
 }
 
 void zc_cache_remove_listed_sources(struct zc_cache *c, const char *location)
@@ -97,7 +93,7 @@ void zc_cache_remove_listed_sources(struct zc_cache *c, const char *location)
     if (before && json_object_size(record) == before)
         return;
     /* An empty file needs no space on a full disk. */
-    if (!listed_write(dir, record) && listed_create(dir, LISTED_FILE, "") < 0)
+    if (!listed_write(dir, record) && !listed_empty(dir))
         zc_warn("cannot write the cache's file " LISTED_FILE " (%s): delete the cache after this "
                 "mount, or a read-only mount may show outdated names in an outage",
                 strerror(errno));

@@ -2,13 +2,14 @@
 /* Counting, writing and reading of the sizes of a cache's sources. */
 #include "data/cache/cache_priv.h"
 
+#include "base/replace.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 
 #define SIZES_FILE "source.sizes"
-#define SIZES_TEMPORARY SIZES_FILE ".new"
 
 struct sizes_file {
     uint64_t magic, used, configured;
@@ -68,11 +69,7 @@ static void sizes_recount(struct zc_cache *c)
 /* After a failure the previous file remains, which at worst costs a download. */
 static void sizes_write(int dir, const struct sizes_file *file, size_t len)
 {
-    zc_autoclose int fd =
-        openat(dir, SIZES_TEMPORARY, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd < 0 || write(fd, file, len) != (ssize_t)len ||
-        renameat(dir, SIZES_TEMPORARY, dir, SIZES_FILE) < 0)
-        unlinkat(dir, SIZES_TEMPORARY, 0);
+    zc_replace(&(struct zc_replacement){dir, SIZES_FILE}, file, len);
 }
 
 void source_sizes_save(struct zc_cache *c, bool closing)
