@@ -63,7 +63,9 @@ int hdfs_resolve(const struct hdfs_conf *c, enum zc_hdfs_scheme scheme, const ch
                  struct hdfs_target *out, struct zc_error *err);
 void hdfs_target_free(struct hdfs_target *t);
 
-/* Like zc_url_host, but for the host names that Hadoop accepts. */
+/* Parses "host:port", "[::1]:port" or "host" (port 0), and sets only out->host and out->port.
+ * Returns 0 or -EINVAL. Unlike zc_url_parse it keeps the host's spelling, because it may name a
+ * nameservice. */
 int hdfs_hostport(const char *s, size_t n, struct zc_url *out);
 
 #endif

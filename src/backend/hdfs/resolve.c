@@ -10,6 +10,7 @@
  */
 #include "backend/hdfs/conf.h"
 
+#include "base/units.h"
 #include "net/client/text.h"
 
 #include <errno.h>
@@ -27,8 +28,20 @@
 
 int hdfs_hostport(const char *s, size_t n, struct zc_url *out)
 {
-    static const char ok[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._:";
-    return zc_url_host(s, n, out) < 0 || out->host[strspn(out->host, ok)] ? -EINVAL : 0;
+    static const char name[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._";
+    bool brackets = n && *s == '[';
+    const char *host = s + brackets, *end = s + n, *at = memchr(s, brackets ? ']' : ':', n);
+    size_t len = (size_t)((at ? at : end) - host);
+    uint64_t port = 0;
+    if ((brackets && !at) || len == 0 || len >= sizeof(out->host))
+        return -EINVAL;
+    *(char *)mempcpy(out->host, host, len) = '\0';
+    at = host + len + brackets;
+    if (at < end &&
+        (*at != ':' || zc_parse_uintn(at + 1, (size_t)(end - at - 1), 1, UINT16_MAX, &port) < 0))
+        return -EINVAL;
+    out->port = (unsigned)port;
+    return out->host[strspn(out->host, brackets ? "0123456789abcdefABCDEF:." : name)] ? -EINVAL : 0;
 }
 
 void hdfs_target_free(struct hdfs_target *t)

@@ -2,11 +2,11 @@
 /* The resolution and validation of redirect targets. */
 #include "backend/http/redirect.h"
 
-#include "base/text.h"
 #include "net/client/url.h"
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <strings.h>
 
 bool http_is_redirect(int status)
@@ -21,13 +21,12 @@ bool http_same_origin(const char *a, const char *b)
            x.port == y.port && strcasecmp(x.host, y.host) == 0;
 }
 
-static bool redirect_host_matches(const char *pattern, const char *host)
+static bool redirect_is_below(const char *host, const char *domain)
 {
-    if (strncmp(pattern, "*.", 2) != 0)
-        return strcasecmp(pattern, host) == 0;
-    size_t suffix = strlen(pattern + 1), n = strlen(host);
-    /* libcurl decodes escapes in a host name, and might then see another name. */
-    return n > suffix && !strchr(host, '%') && strcasecmp(host + n - suffix, pattern + 1) == 0;
+    size_t suffix = strlen(domain), n = strlen(host);
+    /* After '%' comes the zone of an IPv6 address, which can be any text. */
+    return n > suffix + 1 && !strchr(host, '%') && host[n - suffix - 1] == '.' &&
+           strcasecmp(host + n - suffix, domain) == 0;
 }
 
 static bool redirect_is_listed(const char *endpoints, const struct zc_url *target)
@@ -37,30 +36,17 @@ static bool redirect_is_listed(const char *endpoints, const struct zc_url *targe
         struct zc_url allowed;
         size_t n = strcspn(endpoints, ",");
         snprintf(text, sizeof(text), "%.*s", (int)n, endpoints);
+        char *wildcard = strstr(text, "://*.");
+        if (wildcard) /* libcurl takes no '*' in a host name */
+            memmove(wildcard + 3, wildcard + 5, strlen(wildcard + 5) + 1);
         if (zc_url_parse(text, &allowed) == 0 && allowed.tls == target->tls &&
-            allowed.port == target->port && redirect_host_matches(allowed.host, target->host))
+            allowed.port == target->port &&
+            (wildcard ? redirect_is_below(target->host, allowed.host)
+                      : strcasecmp(target->host, allowed.host) == 0))
             return true;
         endpoints += n + (endpoints[n] == ',');
     }
     return false;
-}
-
-/* Makes a reference absolute. Dot segments stay, because they can be part of an object's key. */
-static char *redirect_resolve(const struct zc_url *base, const char *location)
-{
-    const char *scheme = base->tls ? "https" : "http";
-    int n = (int)strcspn(location, "#");
-    if (location[strcspn(location, ":/?#")] == ':')
-        return strndup(location, (size_t)n);
-    if (strncmp(location, "//", 2) == 0)
-        return zc_text_format("%s:%.*s", scheme, n, location);
-    if (location[0] == '/')
-        return zc_text_format("%s://%s%.*s", scheme, base->authority, n, location);
-    const char *path = base->rest + (base->rest[0] == '/');
-    int kept = (int)strcspn(path, "?#");
-    while (location[0] != '?' && kept > 0 && path[kept - 1] != '/')
-        kept--;
-    return zc_text_format("%s://%s/%.*s%.*s", scheme, base->authority, kept, path, n, location);
 }
 
 int http_redirect_follow(struct http_redirects *redirects, const char *from, const char *location,
@@ -74,10 +60,8 @@ int http_redirect_follow(struct http_redirects *redirects, const char *from, con
                             "%s redirects the request more than %d times: check the store and its "
                             "proxies for a loop",
                             base.authority, HTTP_REDIRECTS_MAX);
-    zc_autofree char *url = redirect_resolve(&base, location);
-    if (!url)
-        return zc_error_set(err, -ENOMEM, "out of memory");
-    if (zc_url_parse(url, &next) < 0)
+    zc_autofree char *url = zc_url_resolve(from, location);
+    if (!url || zc_url_parse(url, &next) < 0)
         return zc_error_set(err, -EIO, "%s redirects to something that is not an HTTP URL",
                             base.authority);
     if (base.tls && !next.tls)

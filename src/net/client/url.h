@@ -7,7 +7,7 @@
 
 struct zc_url {
     bool tls;
-    char host[256]; /* without brackets */
+    char host[256]; /* as libcurl normalizes it, without brackets */
     unsigned port;
     char authority[272]; /* value for the Host header; omits the scheme's default port */
     const char *rest;    /* path and query; points into the parsed string */
@@ -16,9 +16,9 @@ struct zc_url {
 /* Parses an http or https URL. Returns -EINVAL if it is malformed or contains user information,
  * whitespace or backslashes, because URL parsers disagree on the host of such URLs. */
 int zc_url_parse(const char *text, struct zc_url *out);
-/* Parses "host:port", "[::1]:port" or "host" (port 0) and sets only out->host and out->port.
- * Returns 0 or -EINVAL. */
-int zc_url_host(const char *s, size_t n, struct zc_url *out);
+/* Makes a reference, such as a redirect's Location, absolute and removes its fragment. The caller
+ * frees the result. Returns NULL if the reference is malformed or memory is exhausted. */
+char *zc_url_resolve(const char *base, const char *reference);
 
 /* Returns true if no_proxy or NO_PROXY matches the URL's host and port. */
 bool zc_url_is_direct(const struct zc_url *u);

@@ -5,11 +5,43 @@
 #include "backend/http/listing.h"
 #include "backend/http/range.h"
 #include "backend/http/redirect.h"
+#include "net/client/url.h"
 
 #include <errno.h>
 #include <string.h>
 
 #define FROM "https://store.test/b/key?secret=1"
+
+static void urls_yield_the_host_that_is_contacted(void **state)
+{
+    static const struct {
+        const char *text, *host, *authority; /* host NULL: refused */
+        unsigned port;
+    } cases[] = {
+        {"HTTPS://Store.test:443/b?q", "Store.test", "Store.test", 443},
+        {"http://store_1:443", "store_1", "store_1:443", 443},
+        {"http://[::1]/", "::1", "[::1]", 80},
+        {"http://[::1]:80/", "::1", "[::1]", 80},
+        {"http://[fe80::1%25eth0]:9000", "fe80::1%eth0", "[fe80::1%25eth0]:9000", 9000},
+        {"http://127.1/", "127.0.0.1", "127.1", 80},
+        {"http:///store.test"},
+        {"http://store.test:/"},
+        {"http://store.test:0/"},
+        {"http://store.test:65536/"},
+        {"http://[::1/"},
+        {"http://user@store.test/"},
+        {"ftp://store.test/"},
+    };
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        struct zc_url url;
+        assert_int_equal(zc_url_parse(cases[i].text, &url), cases[i].host ? 0 : -EINVAL);
+        if (!cases[i].host)
+            continue;
+        assert_string_equal(url.host, cases[i].host);
+        assert_string_equal(url.authority, cases[i].authority);
+        assert_int_equal(url.port, cases[i].port);
+    }
+}
 
 static void locations_resolve_against_the_request(void **state)
 {
@@ -17,6 +49,7 @@ static void locations_resolve_against_the_request(void **state)
         {"https://cdn.test/x?a=b#c", "https://cdn.test/x?a=b"},
         {"//cdn.test:8443/x", "https://cdn.test:8443/x"},
         {"/x/../y?u=http://z", "https://store.test/x/../y?u=http://z"},
+        {"https://cdn.test/a/../%2f%C3+?s=%2B%3d+", "https://cdn.test/a/../%2f%C3+?s=%2B%3d+"},
         {"other", "https://store.test/b/other"},
         {"?a=b", "https://store.test/b/key?a=b"},
         {"@cdn.test", "https://store.test/b/@cdn.test"},
@@ -48,7 +81,9 @@ static void only_allowed_targets_are_followed(void **state)
         {"https://cdn.test.other.test/", "https://cdn.test", -EACCES},
         {"https://a.b.cdn.test/", "https://*.cdn.test", 0},
         {"https://othercdn.test/", "https://*.cdn.test", -EACCES},
-        {"https://other.test%00.cdn.test/", "https://*.cdn.test", -EACCES},
+        {"https://cdn.test/", "https://*.cdn.test", -EACCES},
+        {"https://other.test%00.cdn.test/", "https://*.cdn.test", -EIO},
+        {"https://[::1%25a.cdn.test]/", "https://*.cdn.test", -EACCES},
     };
     for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
         struct http_redirects r = {.store = FROM, .endpoints = cases[i].endpoints};
@@ -139,6 +174,7 @@ static void keys_become_directory_entries(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(urls_yield_the_host_that_is_contacted),
         cmocka_unit_test(locations_resolve_against_the_request),
         cmocka_unit_test(only_allowed_targets_are_followed),
         cmocka_unit_test(a_redirect_loop_ends),
