@@ -14,7 +14,7 @@ prefix=$work/libraries-$arch
 sources=$work/sources
 
 # In build order.
-source_packages=(openssl curl nettle libtasn1-6 gnutls28 libmicrohttpd expat jansson lmdb xxhash nghttp2)
+source_packages=(openssl curl nettle libtasn1-6 libunistring gnutls28 libmicrohttpd expat jansson lmdb xxhash nghttp2)
 
 # The test suite runs with Debian 12's versions. Debian 13's OpenSSL and curl need less CPU time for a download.
 debian_release_of() { # PACKAGE
@@ -154,16 +154,21 @@ build_libtasn1-6() {
     make -C lib install
 }
 
+build_libunistring() {
+    configure_static
+    make -C lib install
+}
+
 # Without PKCS #11, which would need p11-kit, and without the machine's priority file, which is another GnuTLS's.
 build_gnutls28() {
     AUTOPOINT=true GTKDOCIZE=true autoreconf --install # Debian's patches add source files
-    configure_static --with-nettle-mini --with-included-unistring --with-system-priority-file= --without-p11-kit \
+    configure_static --with-nettle-mini --with-system-priority-file= --without-p11-kit \
         --without-idn --without-tpm --without-tpm2 --without-zlib --without-brotli --without-zstd --disable-doc \
         --disable-tools --disable-tests --disable-cxx --disable-nls --disable-guile --disable-libdane \
         --disable-maintainer-mode
     make -C gl
     make -C lib install
-    describe gnutls "$version" "-lgnutls -lhogweed -lnettle -ltasn1 -pthread"
+    describe gnutls "$version" "-lgnutls -lhogweed -lnettle -ltasn1 -lunistring -pthread"
 }
 
 build_libmicrohttpd() {

@@ -21,6 +21,7 @@ Source0: %{name}-%{version}.tar.gz
 BuildRequires: gcc, python3, ninja-build, patch, pkgconf-pkg-config
 BuildRequires: pkgconfig(libcurl), pkgconfig(openssl), pkgconfig(libxxhash), pkgconfig(lmdb)
 BuildRequires: pkgconfig(libmicrohttpd), pkgconfig(gnutls), pkgconfig(expat), pkgconfig(jansson)
+BuildRequires: libunistring-devel
 BuildRequires: pkgconfig(krb5-gssapi), pkgconfig(libnghttp2)
 %endif
 Requires: fuse3, ca-certificates

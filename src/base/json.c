@@ -2,6 +2,8 @@
 /* Lenient JSON accessors and one-line serialization, on top of jansson. */
 #include "base/json.h"
 
+#include "base/utf8.h"
+
 #include <string.h>
 
 json_t *zc_json_at(const json_t *v, const char *path)
@@ -52,16 +54,9 @@ json_t *zc_json_string(const char *s)
     json_t *v = json_string(s);
     if (v)
         return v;
-    char *t = strdup(s);
-    if (!t)
-        return NULL;
-    for (char *c = t; *c; c++) {
-        if ((unsigned char)*c >= 0x80)
-            *c = '?';
-    }
-    v = json_string(t);
-    free(t);
-    return v;
+    zc_autobuf struct zc_buf valid = {0};
+    zc_utf8_add(&valid, s);
+    return valid.failed ? NULL : json_string(valid.p);
 }
 
 char *zc_json_line(json_t *take)

@@ -25,8 +25,8 @@ bool zc_json_is(const json_t *v, const char *path, const char *text);
 /* Returns true if `array` contains a value equal to `element`. */
 bool zc_json_has(const json_t *array, const json_t *element);
 
-/* Creates a JSON string from arbitrary bytes. If they are not valid UTF-8, non-ASCII bytes become
- * '?'. Returns a new reference, or NULL if memory is exhausted. */
+/* Creates a JSON string from arbitrary bytes. Each byte that is not valid UTF-8 becomes U+FFFD.
+ * Returns a new reference, or NULL if memory is exhausted. */
 json_t *zc_json_string(const char *s);
 /* Serializes a value to one line and releases the caller's reference to it. The caller frees the
  * result. Returns NULL if `take` is NULL or memory is exhausted. */

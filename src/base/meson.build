@@ -28,9 +28,10 @@ base_lib = static_library('zc_base',
   'text_file.c',
   'thread.c',
   'units.c',
+  'utf8.c',
   'wait.c',
   'worker.c',
   'xml.c',
-  include_directories: inc, dependencies: [crypto_dep, xxhash_dep, thread_dep, expat_dep, jansson_dep])
+  include_directories: inc, dependencies: [crypto_dep, xxhash_dep, thread_dep, expat_dep, jansson_dep, unistring_dep])
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc,
-  dependencies: [crypto_dep, xxhash_dep, thread_dep, expat_dep, jansson_dep])
+  dependencies: [crypto_dep, xxhash_dep, thread_dep, expat_dep, jansson_dep, unistring_dep])

@@ -4,6 +4,7 @@
 #include "cli/screen.h"
 
 #include "base/text.h"
+#include "base/utf8.h"
 
 #include <assert.h>
 #include <limits.h>
@@ -69,33 +70,20 @@ void screen_free(struct screen *s)
 /* Returns the bytes of the first character. A byte that is not valid UTF-8 stands alone. */
 static size_t char_length(const char *text)
 {
-    unsigned char lead = (unsigned char)*text;
-    size_t n = 1U + (lead >= 0xc2) + (lead >= 0xe0) + (lead >= 0xf0);
-    for (size_t i = 1; i < n; i++) {
-        if ((text[i] & 0xc0) != 0x80)
-            return 1;
-    }
-    return n;
-}
-
-/* Most characters from U+3000 on are East Asian characters or emoji, which take two columns. */
-static size_t char_width(const char *text)
-{
-    return (unsigned char)*text >= 0xe3 ? 2 : 1;
+    return ZC_MAX(zc_utf8_length(text), (size_t)1);
 }
 
 static bool char_is_printable(const char *text)
 {
-    bool invalid = char_length(text) == 1 && (unsigned char)*text >= 0x80;
-    return !invalid && zc_text_control_length(text) == 0;
+    return zc_utf8_length(text) > 0 && zc_text_control_length(text) == 0;
 }
 
 /* Returns the bytes of the longest prefix of the text that fits in `width` columns. */
 static size_t prefix_length(const char *text, size_t width)
 {
     size_t n = 0;
-    for (; text[n] && char_width(text + n) <= width; n += char_length(text + n))
-        width -= char_width(text + n);
+    for (; text[n] && zc_utf8_width(text + n) <= width; n += char_length(text + n))
+        width -= zc_utf8_width(text + n);
     return n;
 }
 
@@ -103,7 +91,7 @@ size_t screen_width(const char *text)
 {
     size_t width = 0;
     for (; *text; text += char_length(text))
-        width += char_width(text);
+        width += zc_utf8_width(text);
     return width;
 }
 
@@ -127,7 +115,7 @@ static size_t put(struct screen *s, enum screen_style style, const char *text, s
             zc_buf_addc(out, '?');
         else
             zc_buf_add(out, c, char_length(c));
-        s->column += char_width(c);
+        s->column += zc_utf8_width(c);
     }
     if (styled)
         zc_buf_adds(out, RESET);
@@ -155,7 +143,7 @@ static void put_shortened(struct screen *s, enum screen_style style, const char 
         put(s, style, text, prefix_length(text, width / 3));
         put_text(s, style, ellipsis);
         for (; rest > width - width / 3; text += char_length(text))
-            rest -= char_width(text);
+            rest -= zc_utf8_width(text);
     }
     put_text(s, style, text);
 }

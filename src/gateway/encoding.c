@@ -7,6 +7,7 @@
 #include "base/codec.h"
 #include "base/digest.h"
 #include "base/units.h"
+#include "base/utf8.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -182,37 +183,15 @@ void gateway_encoding(const char *value, size_t n, struct zc_buf *out)
     }
 }
 
-/* ---- characters, XML ---- */
-
-size_t gateway_utf8_length(const char *text)
-{
-    const unsigned char *s = (const unsigned char *)text;
-    size_t n = 4;
-    if (s[0] < 0x80)
-        return 1;
-    if (s[0] < 0xc2)
-        return 0;
-    if (s[0] < 0xe0)
-        n = 2;
-    else if (s[0] < 0xf0)
-        n = 3;
-    /* Reject overlong forms, surrogates, and code points above U+10FFFF. */
-    if (s[0] > 0xf4 || (s[0] == 0xe0 && s[1] < 0xa0) || (s[0] == 0xed && s[1] > 0x9f) ||
-        (s[0] == 0xf0 && s[1] < 0x90) || (s[0] == 0xf4 && s[1] > 0x8f))
-        return 0;
-    for (size_t i = 1; i < n; i++)
-        if ((s[i] & 0xc0) != 0x80)
-            return 0;
-    return n;
-}
+/* ---- XML ---- */
 
 void gateway_xml_text(struct zc_buf *b, const char *s)
 {
     for (size_t n; *s; s += n ? n : 1) {
         char c = *s;
-        n = gateway_utf8_length(s);
+        n = (unsigned char)c < 0x80 ? 1 : zc_utf8_length(s); /* The call would slow listings. */
         if (n == 0 || (n == 1 && c < 0x20 && !strchr("\t\n\r", c)))
-            zc_buf_adds(b, "\xef\xbf\xbd");
+            zc_buf_adds(b, ZC_UTF8_REPLACEMENT);
         else if (c == '&')
             zc_buf_adds(b, "&amp;");
         else if (c == '<')

@@ -71,9 +71,6 @@ bool gateway_is_directory_key(const char *key);
  * transfer. */
 void gateway_encoding(const char *value, size_t n, struct zc_buf *out);
 
-/* Returns the length of the UTF-8 character at the start of `text`, or 0 if it is invalid. */
-size_t gateway_utf8_length(const char *text);
-
 /* Appends text with XML escaping. Characters that XML does not allow become U+FFFD. */
 void gateway_xml_text(struct zc_buf *b, const char *s);
 /* Appends <name>text</name>. */

@@ -5,6 +5,7 @@
 #include "backend/s3/s3.h"
 #include "backend/aws/checksum.h"
 #include "backend/aws/text.h"
+#include "base/utf8.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -78,7 +79,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     checksums(s, size);
     buckets(s, size);
     bool ok = s3_text_name_ok(s, size);
-    if (ok && (size == 0 || size > 255 || memchr(s, '/', size) || !s3_text_utf8(s, size)))
+    if (ok && (size == 0 || size > 255 || memchr(s, '/', size) || !zc_utf8_is_valid(s, size)))
         abort();
     if (s3_text_urldecode(s, size) > size)
         abort();

@@ -63,6 +63,7 @@ unit_tests = [
   ['base', 'text_file', [], [base_dep]],
   ['base', 'thread', [], [base_dep]],
   ['base', 'units', [], [base_dep]],
+  ['base', 'utf8', [], [base_dep]],
   ['base', 'worker', [], [base_dep]],
   ['cli', 'environment', [], [cli_dep]],
   ['base', 'wait', [], [base_dep]],
@@ -176,7 +177,7 @@ simulations = ['policy', 'ring_sim', 'vfs_scoreboard']
 # The thread sanitizer has nothing to find in these.
 on_one_thread = ['buf', 'codec', 'csi', 'option_environment', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_checksum', 's3_profile', 'opt',
   'option_spellings', 'environment', 'cgroup', 'limits', 'source', 'config_encodings', 'snapshot', 'state', 'store_names', 'shared_mtimes', 'attrs', 'identity', 'plan', 'mntinfo', 'progress', 'help', 'record', 'member_wire', 'member_frame', 'swim',
-  'cluster_parts', 'cluster_membership_log', 'peer_directory', 'peer_health', 'peer_listing', 'peer_referral', 'own_links', 'proc', 'replace', 'text', 'text_file']
+  'cluster_parts', 'cluster_membership_log', 'peer_directory', 'peer_health', 'peer_listing', 'peer_referral', 'own_links', 'proc', 'replace', 'text', 'text_file', 'utf8']
 
 # These move gigabytes or replay long traces with one caller, which takes minutes with the thread sanitizer. In that
 # build, they belong to `scripts/test full-tsan`.

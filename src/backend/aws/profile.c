@@ -5,10 +5,10 @@
  */
 #include "backend/aws/profile.h"
 
-#include "backend/aws/text.h"
 #include "base/buf.h"
 #include "base/text.h"
 #include "base/text_file.h"
+#include "base/utf8.h"
 #include "net/client/text.h"
 
 #include <ctype.h>
@@ -323,7 +323,7 @@ int s3_profile_read(const char *path, bool config, const char *name, struct s3_p
     if (e < 0)
         return profile_unread(path, -e, zc_error_reason(&why), p, err);
     e = profile_parse(text.p, text.len, config, name, p);
-    if (!p->found && !p->unread && !s3_text_utf8(text.p, text.len))
+    if (!p->found && !p->unread && !zc_utf8_is_valid(text.p, text.len))
         p->unread = zc_text_format("%s is not saved as UTF-8", path);
     return e < 0 ? zc_error_set(err, e, "%s: %s", path, strerror(-e)) : 0;
 }

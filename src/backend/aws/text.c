@@ -9,6 +9,7 @@
 #include "backend/aws/text.h"
 
 #include "base/units.h"
+#include "base/utf8.h"
 #include "net/client/text.h"
 
 #include <errno.h>
@@ -209,41 +210,11 @@ size_t s3_text_urldecode(char *s, size_t n)
     return zc_percent_decode(s, n);
 }
 
-bool s3_text_utf8(const char *str, size_t n)
-{
-    const unsigned char *s = (const unsigned char *)str, *end = s + n;
-    while (s < end) {
-        unsigned c = *s++, more, low = 0x80, high = 0xbf;
-        if (c < 0x80)
-            continue;
-        if (c >= 0xc2 && c <= 0xdf)
-            more = 1;
-        else if (c >= 0xe0 && c <= 0xef)
-            more = 2;
-        else if (c >= 0xf0 && c <= 0xf4)
-            more = 3;
-        else
-            return false;
-        if (c == 0xe0)
-            low = 0xa0;
-        else if (c == 0xed)
-            high = 0x9f;
-        else if (c == 0xf0)
-            low = 0x90;
-        else if (c == 0xf4)
-            high = 0x8f;
-        for (; more; more--, low = 0x80, high = 0xbf)
-            if (s == end || *s < low || *s++ > high)
-                return false;
-    }
-    return true;
-}
-
 bool s3_text_name_ok(const char *s, size_t n)
 {
     if (n == 0 || n > 255 || memchr(s, '/', n) || memchr(s, '\0', n))
         return false;
     if ((n == 1 && s[0] == '.') || (n == 2 && s[0] == '.' && s[1] == '.'))
         return false;
-    return s3_text_utf8(s, n);
+    return zc_utf8_is_valid(s, n);
 }

@@ -43,7 +43,5 @@ size_t s3_text_urldecode(char *s, size_t n);
 /* Is it a valid path component: 1 to 255 bytes of UTF-8 without '/' or NUL, and neither "." nor
  * ".."? */
 bool s3_text_name_ok(const char *s, size_t n);
-/* Well-formed UTF-8 (RFC 3629: no surrogates, no overlong forms)? */
-bool s3_text_utf8(const char *s, size_t n);
 
 #endif

@@ -10,6 +10,7 @@
 
 #include "backend/aws/text.h"
 #include "base/text.h"
+#include "base/utf8.h"
 
 #include <errno.h>
 
@@ -197,7 +198,7 @@ static int stat_set_keys(struct stat_op *st, const struct cloud_bucket *b, const
     /* With an empty path, the probe asks whether the prefix is an object. */
     if (n && st->key[n - 1] == '/' && (!path[0] || b->api->bare_markers))
         st->key[n - 1] = '\0';
-    if (!st->key[0] || !s3_text_utf8(st->key, strlen(st->key)) ||
+    if (!st->key[0] || !zc_utf8_is_valid(st->key, strlen(st->key)) ||
         b->api->classify(st->key) == CLOUD_KEY_IMPOSSIBLE)
         return -ENOENT;
     const char *slash = strrchr(st->key, '/');

@@ -2,8 +2,8 @@
 /* The start of a write operation: the validation of its keys, and the choice of its steps. */
 #include "backend/cloud/write.h"
 
-#include "backend/aws/text.h"
 #include "base/text.h"
+#include "base/utf8.h"
 
 #include <errno.h>
 
@@ -14,7 +14,7 @@ int cloud_name_ok(struct zc_backend *be, const char *path, enum zc_kind kind, st
         zc_text_format("%s%s%s", b->prefix, path, kind == ZC_KIND_DIR ? "/" : "");
     if (!key)
         return zc_error_set(err, -ENOMEM, "out of memory");
-    if (!s3_text_utf8(path, strlen(path)))
+    if (!zc_utf8_is_valid(path, strlen(path)))
         return zc_error_set(err, -EILSEQ, "%s/%s: the store accepts only UTF-8 names", be->url,
                             path);
     if (b->api->classify(key) == CLOUD_KEY_IMPOSSIBLE)

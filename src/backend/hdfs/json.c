@@ -7,6 +7,7 @@
 
 #include "backend/aws/text.h"
 #include "base/buf.h"
+#include "base/utf8.h"
 
 #include <errno.h>
 #include <stdckdint.h>
@@ -146,7 +147,7 @@ bool hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *ou
 
 bool hdfs_name_is_text(const char *s, size_t n)
 {
-    return s3_text_utf8(s, n) && !memchr(s, 0, n) && !memmem(s, n, "\xef\xbf\xbd", 3);
+    return zc_utf8_is_valid(s, n) && !memchr(s, 0, n) && !memmem(s, n, "\xef\xbf\xbd", 3);
 }
 
 /* ---- numbers ---- */

@@ -2,6 +2,8 @@
 /* Validation of paths as S3 keys. */
 #include "backend/s3/internal.h"
 
+#include "base/utf8.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -23,7 +25,7 @@ int s3_name_ok(struct zc_backend *be, const char *path, enum zc_kind kind, struc
 {
     const struct s3 *s = zc_container_of(be, struct s3, be);
     size_t n = strlen(s->prefix) + strlen(path) + (kind == ZC_KIND_DIR);
-    if (!s3_text_utf8(path, strlen(path)))
+    if (!zc_utf8_is_valid(path, strlen(path)))
         return zc_error_set(err, -EILSEQ, "%s/%s: S3 accepts only UTF-8 names", be->url, path);
     if (!name_in_xml(path))
         return zc_error_set(err, -EINVAL, "%s/%s: S3's listings cannot show control characters",

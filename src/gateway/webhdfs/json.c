@@ -3,6 +3,8 @@
  * into a Java exception. */
 #include "gateway/webhdfs/webhdfs.h"
 
+#include "base/utf8.h"
+
 #include <errno.h>
 #include <grp.h>
 #include <inttypes.h>
@@ -16,7 +18,7 @@ void webhdfs_json_text(struct zc_buf *b, const char *s)
 {
     zc_buf_addc(b, '"');
     for (size_t n; *s; s += n ? n : 1) {
-        n = gateway_utf8_length(s);
+        n = zc_utf8_length(s);
         if (n == 0)
             zc_buf_adds(b, "\\ufffd");
         else if ((unsigned char)*s < 0x20 || *s == 0x7f)
