@@ -4,11 +4,10 @@
 #include "gateway/webhdfs/webhdfs.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <string.h>
 
 /* A store has no fixed capacity. This is the value that statfs(2) reports for the mount. */
-#define INFO_CAPACITY ((uint64_t)1 << 52)
+#define INFO_CAPACITY ((json_int_t)1 << 52)
 
 /* CHECKACCESS. The parameter fsaction has the form "r-x". */
 int webhdfs_access(struct gateway_req *r)
@@ -31,17 +30,13 @@ int webhdfs_access(struct gateway_req *r)
  * against it. It is named after the user that the client claims to be: `doas`, else `user.name`. */
 static int respond_home(struct gateway_req *r, const char *below)
 {
-    struct zc_buf b = {0};
     zc_autobuf struct zc_buf path = {0};
     const char *doas = gateway_target_get(&r->target, "doas"),
                *name = doas && *doas ? doas : gateway_target_get(&r->target, "user.name");
     zc_buf_addf(&path, "/user/%s%s", name && *name && !strchr(name, '/') ? name : "nobody", below);
     if (path.failed)
         return -ENOMEM;
-    zc_buf_adds(&b, "{\"Path\":");
-    webhdfs_json_text(&b, path.p);
-    zc_buf_addc(&b, '}');
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond(r, json_pack("{s:o}", "Path", zc_json_string(path.p)));
 }
 
 int webhdfs_home(struct gateway_req *r)
@@ -56,30 +51,23 @@ int webhdfs_trash(struct gateway_req *r)
 
 int webhdfs_defaults(struct gateway_req *r)
 {
-    struct zc_buf b = {0};
-    zc_buf_addf(&b,
-                "{\"FsServerDefaults\":{\"blockSize\":%" PRIu64
-                ",\"bytesPerChecksum\":512,\"writePacketSize\":65536,\"replication\":1,"
-                "\"fileBufferSize\":4096,\"encryptDataTransfer\":false,\"trashInterval\":0,"
-                "\"checksumType\":2,\"keyProviderUri\":\"\",\"defaultStoragePolicyId\":0}}",
-                HDFS_BLOCK);
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond(
+        r, json_pack("{s:{s:I s:i s:i s:i s:i s:b s:i s:i s:s s:i}}", "FsServerDefaults",
+                     "blockSize", (json_int_t)HDFS_BLOCK, "bytesPerChecksum", 512,
+                     "writePacketSize", 65536, "replication", 1, "fileBufferSize", 4096,
+                     "encryptDataTransfer", false, "trashInterval", 0, "checksumType", 2,
+                     "keyProviderUri", "", "defaultStoragePolicyId", 0));
 }
 
 int webhdfs_fs_status(struct gateway_req *r)
 {
-    struct zc_buf b = {0};
-    zc_buf_addf(&b,
-                "{\"FsStatus\":{\"capacity\":%" PRIu64 ",\"used\":0,\"remaining\":%" PRIu64 "}}",
-                INFO_CAPACITY, INFO_CAPACITY);
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond(r, json_pack("{s:{s:I s:i s:I}}", "FsStatus", "capacity", INFO_CAPACITY,
+                                        "used", 0, "remaining", INFO_CAPACITY));
 }
 
 /* The gateway issues no delegation tokens, like HDFS without Kerberos. The client continues without
  * one. */
 int webhdfs_token(struct gateway_req *r)
 {
-    struct zc_buf b = {0};
-    zc_buf_adds(&b, "{\"Token\":null}");
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond(r, json_pack("{s:n}", "Token"));
 }

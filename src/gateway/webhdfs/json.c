@@ -3,8 +3,6 @@
  * into a Java exception. */
 #include "gateway/webhdfs/webhdfs.h"
 
-#include "base/utf8.h"
-
 #include <errno.h>
 #include <grp.h>
 #include <inttypes.h>
@@ -14,21 +12,21 @@
 
 /* ---- strings and documents ---- */
 
+static int json_append(const char *p, size_t n, void *b)
+{
+    return zc_buf_add(b, p, n) < 0 ? -1 : 0;
+}
+
+static void json_add(struct zc_buf *b, json_t *take)
+{
+    json_auto_t *v = take;
+    if (json_dump_callback(v, json_append, b, JSON_COMPACT | JSON_ENCODE_ANY) < 0)
+        b->failed = true;
+}
+
 void webhdfs_json_text(struct zc_buf *b, const char *s)
 {
-    zc_buf_addc(b, '"');
-    for (size_t n; *s; s += n ? n : 1) {
-        n = zc_utf8_length(s);
-        if (n == 0)
-            zc_buf_adds(b, "\\ufffd");
-        else if ((unsigned char)*s < 0x20 || *s == 0x7f)
-            zc_buf_addf(b, "\\u%04x", (unsigned char)*s);
-        else if (*s == '"' || *s == '\\')
-            zc_buf_addf(b, "\\%c", *s);
-        else
-            zc_buf_add(b, s, n);
-    }
-    zc_buf_addc(b, '"');
+    json_add(b, zc_json_string(s));
 }
 
 const char *webhdfs_type(struct gateway_req *r)
@@ -45,10 +43,17 @@ static void json_send(struct gateway_req *r, unsigned status, struct zc_buf *jso
         zc_server_bytes(r->q, status, webhdfs_type(r), text, n);
 }
 
-int webhdfs_respond(struct gateway_req *r, struct zc_buf *json)
+int webhdfs_respond_text(struct gateway_req *r, struct zc_buf *json)
 {
     json_send(r, 200, json);
     return 0;
+}
+
+int webhdfs_respond(struct gateway_req *r, json_t *take)
+{
+    struct zc_buf b = {0};
+    json_add(&b, take);
+    return webhdfs_respond_text(r, &b);
 }
 
 /* ---- errors ---- */
@@ -89,13 +94,9 @@ void webhdfs_fail_as(struct gateway_req *r, unsigned status, const char *java_cl
     struct zc_buf b = {0};
     const char *dot = strrchr(java_class, '.');
     gateway_count_error(&r->g->stats, status);
-    zc_buf_adds(&b, "{\"RemoteException\":{\"exception\":");
-    webhdfs_json_text(&b, dot ? dot + 1 : java_class);
-    zc_buf_adds(&b, ",\"javaClassName\":");
-    webhdfs_json_text(&b, java_class);
-    zc_buf_adds(&b, ",\"message\":");
-    webhdfs_json_text(&b, message);
-    zc_buf_adds(&b, "}}");
+    json_add(&b, json_pack("{s:{s:s s:s s:o}}", "RemoteException", "exception",
+                           dot ? dot + 1 : java_class, "javaClassName", java_class, "message",
+                           zc_json_string(message)));
     json_send(r, status, &b);
 }
 
@@ -116,22 +117,29 @@ void webhdfs_fail(struct gateway_req *r, int err)
 
 /* ---- FileStatus ---- */
 
-static void json_names(struct webhdfs_names *n, const struct zc_node *node)
+/* Leaves the cache empty, and returns false, if memory is exhausted. */
+static bool json_names(struct webhdfs_names *n, const struct zc_node *node)
 {
-    char text[4096];
+    char text[4096], name[64];
     struct passwd p, *user = NULL;
     struct group g, *group = NULL;
-    if (n->known && n->uid == node->uid && n->gid == node->gid)
-        return;
-    n->known = true;
+    zc_autobuf struct zc_buf b = {0};
+    if (n->json[0] && n->uid == node->uid && n->gid == node->gid)
+        return true;
     n->uid = node->uid;
     n->gid = node->gid;
-    snprintf(n->user, sizeof(n->user), "%u", node->uid);
-    snprintf(n->group, sizeof(n->group), "%u", node->gid);
+    snprintf(name, sizeof(name), "%u", node->uid);
     if (getpwuid_r(node->uid, &p, text, sizeof(text), &user) == 0 && user)
-        snprintf(n->user, sizeof(n->user), "%s", p.pw_name);
+        snprintf(name, sizeof(name), "%s", p.pw_name);
+    zc_buf_adds(&b, "\"owner\":");
+    webhdfs_json_text(&b, name);
+    snprintf(name, sizeof(name), "%u", node->gid);
     if (getgrgid_r(node->gid, &g, text, sizeof(text), &group) == 0 && group)
-        snprintf(n->group, sizeof(n->group), "%s", g.gr_name);
+        snprintf(name, sizeof(name), "%s", g.gr_name);
+    zc_buf_adds(&b, ",\"group\":");
+    webhdfs_json_text(&b, name);
+    snprintf(n->json, sizeof(n->json), "%s", b.failed ? "" : b.p);
+    return !b.failed;
 }
 
 void webhdfs_json_status(struct gateway_req *r, struct zc_buf *b, struct webhdfs_names *names,
@@ -139,14 +147,11 @@ void webhdfs_json_status(struct gateway_req *r, struct zc_buf *b, struct webhdfs
 {
     bool dir = node->kind == ZC_KIND_DIR;
     int64_t ms = node->mtime_ns / ZC_NS_PER_MS;
-    json_names(names, node);
+    b->failed |= !json_names(names, node);
     zc_buf_adds(b, "{\"pathSuffix\":");
     webhdfs_json_text(b, name);
-    zc_buf_addf(b, ",\"type\":\"%s\",\"length\":%" PRIu64 ",\"owner\":", dir ? "DIRECTORY" : "FILE",
-                dir ? 0 : node->size);
-    webhdfs_json_text(b, names->user);
-    zc_buf_adds(b, ",\"group\":");
-    webhdfs_json_text(b, names->group);
+    zc_buf_addf(b, ",\"type\":\"%s\",\"length\":%" PRIu64 ",%s", dir ? "DIRECTORY" : "FILE",
+                dir ? 0 : node->size, names->json);
     zc_buf_addf(b,
                 ",\"permission\":\"%o\",\"accessTime\":%" PRId64 ",\"modificationTime\":%" PRId64
                 ",\"blockSize\":%" PRIu64

@@ -3,7 +3,6 @@
 #include "gateway/webhdfs/webhdfs.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -22,7 +21,7 @@ int webhdfs_status(struct gateway_req *r)
     zc_buf_adds(&b, "{\"FileStatus\":");
     webhdfs_json_status(r, &b, &names, "", &node);
     zc_buf_addc(&b, '}');
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond_text(r, &b);
 }
 
 /* ---- listings ---- */
@@ -114,7 +113,7 @@ static int list_directory(struct gateway_req *r, const struct zc_node *dir, bool
     e = list_more(w, b);
     if (e != 1) {
         list_free(w);
-        return e < 0 ? e : webhdfs_respond(r, b);
+        return e < 0 ? e : webhdfs_respond_text(r, b);
     }
     e = zc_server_pages(r->q, 200, b, list_more, list_free, w);
     if (webhdfs_type(r))
@@ -139,7 +138,7 @@ int webhdfs_list(struct gateway_req *r)
     if (!*after)
         webhdfs_json_status(r, &b, &names, "", &node);
     list_end(&b, page, false);
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond_text(r, &b);
 }
 
 /* ---- summaries ---- */
@@ -171,16 +170,14 @@ int webhdfs_summary(struct gateway_req *r)
 {
     struct webhdfs_summary s = {0};
     struct zc_node node;
-    struct zc_buf b = {0};
     int e = webhdfs_find(r, 0, &node);
     if (e == 0)
         e = summary_add(r, &node, &s);
     if (e < 0)
         return e;
-    zc_buf_addf(&b,
-                "{\"ContentSummary\":{\"directoryCount\":%" PRIu64 ",\"fileCount\":%" PRIu64
-                ",\"length\":%" PRIu64 ",\"quota\":-1,\"spaceConsumed\":%" PRIu64
-                ",\"spaceQuota\":-1,\"typeQuota\":{}}}",
-                s.directories, s.files, s.bytes, s.bytes);
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond(r, json_pack("{s:{s:I s:I s:I s:i s:I s:i s:{}}}", "ContentSummary",
+                                        "directoryCount", (json_int_t)s.directories, "fileCount",
+                                        (json_int_t)s.files, "length", (json_int_t)s.bytes, "quota",
+                                        -1, "spaceConsumed", (json_int_t)s.bytes, "spaceQuota", -1,
+                                        "typeQuota"));
 }

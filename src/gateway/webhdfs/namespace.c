@@ -18,9 +18,7 @@
 
 int webhdfs_respond_boolean(struct gateway_req *r, bool yes)
 {
-    struct zc_buf b = {0};
-    zc_buf_addf(&b, "{\"boolean\":%s}", yes ? "true" : "false");
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond(r, json_pack("{s:b}", "boolean", yes));
 }
 
 void webhdfs_invalidate(struct gateway_req *r, uint64_t dir, const char *name, bool is_dir)

@@ -144,7 +144,7 @@ int webhdfs_locations(struct gateway_req *r)
         (old ? read_located : read_block)(r, &b, at, ZC_MIN(step, size - at));
     }
     zc_buf_adds(&b, "]}}");
-    return webhdfs_respond(r, &b);
+    return webhdfs_respond_text(r, &b);
 }
 
 /* ---- the checksum ---- */
@@ -230,16 +230,15 @@ static bool sum_pad(struct read_sum *s, uint64_t size)
 /* Responds in HDFS's format, in which an empty file has a different algorithm name. */
 static void sum_answer(struct gateway_req *r, uint64_t size, const unsigned char md5[SUM_MD5])
 {
-    struct zc_buf b = {0};
     char hex[2 * SUM_MD5 + 1];
     uint64_t sums = size > HDFS_BLOCK ? SUM_BLOCK_SUMS : 0;
     unsigned chunk = size ? SUM_CHUNK : 0;
     zc_hex(hex, md5, SUM_MD5);
-    zc_buf_addf(&b,
-                "{\"FileChecksum\":{\"algorithm\":\"MD5-of-%" PRIu64 "MD5-of-%uCRC32%s\",\"bytes\":"
-                "\"%08x%016" PRIx64 "%s\",\"length\":28}}",
-                sums, chunk, size ? "C" : "", chunk, sums, hex);
-    webhdfs_respond(r, &b);
+    json_t *algorithm =
+        json_sprintf("MD5-of-%" PRIu64 "MD5-of-%uCRC32%s", sums, chunk, size ? "C" : "");
+    json_t *bytes = json_sprintf("%08x%016" PRIx64 "%s", chunk, sums, hex);
+    webhdfs_respond(r, json_pack("{s:{s:o s:o s:i}}", "FileChecksum", "algorithm", algorithm,
+                                 "bytes", bytes, "length", 28));
 }
 
 int webhdfs_checksum(struct gateway_req *r)

@@ -137,7 +137,6 @@ static void webhdfs_address(struct gateway_req *r, const char *host, struct zc_b
 
 static int webhdfs_redirect(struct gateway_req *r, const struct webhdfs_op *op)
 {
-    struct zc_buf b = {0};
     zc_autobuf struct zc_buf to = {0}, host = {0}, params = {0};
     const char *given = zc_server_request_header(r->q, "Host");
     if (!given || !*given)
@@ -150,12 +149,8 @@ static int webhdfs_redirect(struct gateway_req *r, const struct webhdfs_op *op)
     zc_buf_adds(&to, params.p ? params.p : "");
     if (to.failed)
         return -ENOMEM;
-    if (strcasecmp(gateway_param(r, "noredirect"), "true") == 0) {
-        zc_buf_adds(&b, "{\"Location\":");
-        webhdfs_json_text(&b, to.p);
-        zc_buf_addc(&b, '}');
-        return webhdfs_respond(r, &b);
-    }
+    if (strcasecmp(gateway_param(r, "noredirect"), "true") == 0)
+        return webhdfs_respond(r, json_pack("{s:o}", "Location", zc_json_string(to.p)));
     zc_server_text(r->q, 307, "");
     zc_server_header(r->q, "Location", to.p);
     return 0;

@@ -11,6 +11,7 @@
 #ifndef ZC_GATEWAY_WEBHDFS_H
 #define ZC_GATEWAY_WEBHDFS_H
 
+#include "base/json.h"
 #include "gateway/internal.h"
 
 #define HDFS_PREFIX "/webhdfs/v1"
@@ -38,8 +39,11 @@ void webhdfs_json_text(struct zc_buf *b, const char *s);
  * Spark's jars lack the class that parses this header, and the client accepts a response without
  * it. */
 const char *webhdfs_type(struct gateway_req *r);
-/* Responds with a JSON document and frees the buffer. Returns 0. */
-int webhdfs_respond(struct gateway_req *r, struct zc_buf *json);
+/* Responds with a JSON document and releases the caller's reference to it. Returns 0. */
+int webhdfs_respond(struct gateway_req *r, json_t *take);
+/* The same for a serialized document, whose buffer it frees. The rows of files and blocks are
+ * printed from templates, because jansson takes three times as long for them. */
+int webhdfs_respond_text(struct gateway_req *r, struct zc_buf *json);
 /* Responds with the Hadoop exception that corresponds to a negative errno. */
 void webhdfs_fail(struct gateway_req *r, int err);
 /* Responds with the given exception class and message. */
@@ -48,9 +52,8 @@ void webhdfs_fail_as(struct gateway_req *r, unsigned status, const char *java_cl
 
 /* Caches the names of the last owner and group, because a listing has few different ones. */
 struct webhdfs_names {
-    bool known;
     uint32_t uid, gid;
-    char user[64], group[64];
+    char json[800]; /* the members "owner" and "group", each of up to 63 escaped bytes; or "" */
 };
 /* Appends a FileStatus object whose pathSuffix is `name`. */
 void webhdfs_json_status(struct gateway_req *r, struct zc_buf *b, struct webhdfs_names *names,

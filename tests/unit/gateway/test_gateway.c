@@ -39,11 +39,11 @@ static void json(const char *text, const char *want)
 /* A single name with invalid UTF-8 would make a client reject the whole listing. */
 static void names_in_json(void **state)
 {
-    json("a \"b\"\\c\t", "\"a \\\"b\\\"\\\\c\\u0009\"");
+    json("a \"b\"\\c\t", "\"a \\\"b\\\"\\\\c\\t\"");
     json("ü日\xf0\x9f\x98\x80", "\"ü日\xf0\x9f\x98\x80\"");
-    json("\xfc.jpg", "\"\\ufffd.jpg\"");
-    json("\xc0\xaf\xed\xa0\x80", "\"\\ufffd\\ufffd\\ufffd\\ufffd\\ufffd\"");
-    json("\xe6\x97", "\"\\ufffd\\ufffd\"");
+    json("\xfc.jpg", "\"\ufffd.jpg\"");
+    json("\xc0\xaf\xed\xa0\x80", "\"\ufffd\ufffd\ufffd\ufffd\ufffd\"");
+    json("\xe6\x97", "\"\ufffd\ufffd\"");
 }
 
 static void xml(const char *text, const char *want)
