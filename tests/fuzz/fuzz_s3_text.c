@@ -5,6 +5,7 @@
 #include "backend/s3/s3.h"
 #include "backend/aws/checksum.h"
 #include "backend/aws/text.h"
+#include "base/date.h"
 #include "base/utf8.h"
 
 #include <stdlib.h>
@@ -67,9 +68,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (!s)
         return 0;
     memcpy(s, data, size);
-    if (s3_text_date(s, size, &ns) == 0) {
+    if (zc_date_parse(s, size, &ns) == 0) {
         char out[30];
-        s3_text_http_date(ns / ZC_NS_PER_S, out);
+        zc_date_format_http(ns / ZC_NS_PER_S, out);
         if (ns < 0 || strlen(out) != 29)
             abort();
     }

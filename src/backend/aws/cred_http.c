@@ -5,9 +5,9 @@
  */
 #include "backend/aws/error.h"
 #include "backend/aws/provider.h"
-#include "backend/aws/text.h"
 
 #include "base/backoff.h"
+#include "base/date.h"
 #include "base/release.h"
 #include "base/text.h"
 #include "base/text_file.h"
@@ -88,7 +88,7 @@ static int ask_once(struct s3_ctx *x, struct s3_cred_request *a, int64_t timeout
     if (r < 0)
         return r == -EMSGSIZE ? -EBADMSG : r;
     int64_t now = zc_wall_ns(), date = now;
-    s3_text_date(http.date, strlen(http.date), &date);
+    zc_date_parse(http.date, strlen(http.date), &date);
     s3_cred_request_free(a);
     a->status = http.status;
     a->skew_ns = llabs(date - now) > ASK_SKEW_NS ? date - now : 0;

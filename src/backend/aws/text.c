@@ -18,78 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
-/* ---- dates ---- */
-
-static const char text_months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
-static const char text_days[] = "SunMonTueWedThuFriSat";
-
-static int text_digits(const char *s, size_t n)
-{
-    int v = 0;
-    for (size_t i = 0; i < n; i++) {
-        if (s[i] < '0' || s[i] > '9')
-            return -1;
-        v = v * 10 + (s[i] - '0');
-    }
-    return v;
-}
-
-static int64_t text_unix(int year, int mon, int day, int h, int m, int s)
-{
-    /* Days since the epoch of a date in the Gregorian calendar, years counted from March. */
-    int64_t y = mon <= 2 ? year - 1 : year;
-    int64_t doy = (153 * (mon + (mon > 2 ? -3 : 9)) + 2) / 5 + day - 1;
-    int64_t days = y * 365 + y / 4 - y / 100 + y / 400 + doy - 719468;
-    return ((days * 24 + h) * 60 + m) * 60 + s;
-}
-
-static int text_date_parts(const char *date[6], const size_t len[6], int mon, int64_t *out)
-{
-    int v[6];
-    for (int i = 0; i < 6; i++) {
-        v[i] = i == 1 && mon ? mon : text_digits(date[i], len[i]);
-        if (v[i] < 0)
-            return -EINVAL;
-    }
-    if (v[0] < 1970 || v[0] > 2261 || v[1] < 1 || v[1] > 12 || v[2] < 1 || v[2] > 31 || v[3] > 23 ||
-        v[4] > 59 || v[5] > 60)
-        return -EINVAL;
-    *out = text_unix(v[0], v[1], v[2], v[3], v[4], v[5]);
-    return 0;
-}
-
-int s3_text_date(const char *s, size_t n, int64_t *ns)
-{
-    static const size_t len[6] = {4, 2, 2, 2, 2, 2};
-    int64_t sec, frac = 0;
-    if (n >= 29 && s[3] == ',' && s[4] == ' ') {
-        int mon = 0;
-        for (int i = 0; i < 12; i++)
-            if (memcmp(text_months + 3 * i, s + 8, 3) == 0)
-                mon = i + 1;
-        const char *p[6] = {s + 12, s + 8, s + 5, s + 17, s + 20, s + 23};
-        if (!mon || n != 29 || memcmp(s + 25, " GMT", 4) != 0 || s[19] != ':' || s[22] != ':')
-            return -EINVAL;
-        if (text_date_parts(p, len, mon, &sec) < 0)
-            return -EINVAL;
-    } else {
-        if (n < 20 || s[4] != '-' || s[7] != '-' || s[10] != 'T' || s[13] != ':' || s[16] != ':')
-            return -EINVAL;
-        const char *p[6] = {s, s + 5, s + 8, s + 11, s + 14, s + 17};
-        if (text_date_parts(p, len, 0, &sec) < 0)
-            return -EINVAL;
-        size_t i = 19;
-        if (s[i] == '.') {
-            int64_t unit = ZC_NS_PER_S / 10;
-            for (i++; i < n && s[i] >= '0' && s[i] <= '9'; i++, unit /= 10)
-                frac += (s[i] - '0') * unit;
-        }
-        if (i + 1 != n || s[i] != 'Z')
-            return -EINVAL;
-    }
-    *ns = sec * ZC_NS_PER_S + frac;
-    return 0;
-}
+/* ---- storage classes ---- */
 
 bool s3_text_archived(const char *class, size_t n)
 {
@@ -105,20 +34,6 @@ void s3_text_class(const char *class, size_t n, char out[S3_CLASS_BYTES])
     snprintf(out, S3_CLASS_BYTES, "%.*s", none ? 0 : (int)n, class);
     if (out[strspn(out, word)])
         out[0] = '\0';
-}
-
-void s3_text_http_date(int64_t unix_s, char out[30])
-{
-    time_t t = (time_t)unix_s;
-    struct tm tm;
-    char text[80];
-    if (!gmtime_r(&t, &tm))
-        memset(&tm, 0, sizeof(tm));
-    snprintf(text, sizeof(text), "%.3s, %02d %.3s %04d %02d:%02d:%02d GMT",
-             text_days + (tm.tm_wday % 7) * 3, tm.tm_mday, text_months + (tm.tm_mon % 12) * 3,
-             tm.tm_year + 1900, tm.tm_hour, tm.tm_min, tm.tm_sec);
-    text[29] = '\0';
-    memcpy(out, text, 30);
 }
 
 /* ---- ranges ---- */

@@ -1,16 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parsers and formatters for the values in S3 headers and responses: dates, ranges, ETags and
- * names. They are pure functions, and accept untrusted input. */
+/* Parsers and formatters for the values in S3 headers and responses: ranges, ETags and names.
+ * They are pure functions, and accept untrusted input. */
 #ifndef ZC_AWS_TEXT_H
 #define ZC_AWS_TEXT_H
 
 #include "base/base.h"
 
 #define S3_VERSION_MAX 255 /* Maximum length of a version token. */
-
-/* Parses "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110's preferred form) or "1994-11-06T08:49:37.123Z"
- * into nanoseconds since the epoch. Returns 0 or -EINVAL. */
-int s3_text_date(const char *s, size_t n, int64_t *ns);
 
 /* Parses a Content-Range value such as "bytes 0-99/1234". A total of '*' yields UINT64_MAX. Returns
  * 0 or -EINVAL. */
@@ -34,8 +30,6 @@ bool s3_text_archived(const char *class, size_t n);
  * Archive classes also yield "", because an archived copy could not be read. */
 #define S3_CLASS_BYTES 24
 void s3_text_class(const char *class, size_t n, char out[S3_CLASS_BYTES]);
-/* Formats a time as an HTTP date: "Sun, 06 Nov 1994 08:49:37 GMT". */
-void s3_text_http_date(int64_t unix_s, char out[30]);
 
 /* Decodes %XX and '+' in place, and returns the new length. Malformed escapes are kept. */
 size_t s3_text_urldecode(char *s, size_t n);

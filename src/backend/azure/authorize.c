@@ -2,7 +2,7 @@
 /* The selection of Azure credentials, and the authorization of a request with them. */
 #include "backend/azure/internal.h"
 
-#include "backend/aws/text.h"
+#include "base/date.h"
 
 #include <ctype.h>
 #include <openssl/hmac.h>
@@ -25,7 +25,7 @@ int64_t azure_sas_expiry_ns(const char *sas)
     if (n >= strlen(full) || (text[n] && text[n] != 'Z'))
         return 0;
     memcpy(full, text, n);
-    s3_text_date(full, strlen(full), &ns);
+    zc_date_parse(full, strlen(full), &ns);
     return ns;
 }
 
@@ -203,7 +203,7 @@ int azure_authorize(struct http_call *c)
     if (authorize_uses(c, AZURE_SAS))
         return zc_buf_addf(&c->target, "%c%s", strchr(c->target.p, '?') ? '&' : '?',
                            c->keys->secret);
-    s3_text_http_date(now_ns / ZC_NS_PER_S, date);
+    zc_date_format_http(now_ns / ZC_NS_PER_S, date);
     http_call_header(c, "x-ms-date: %s", date);
     if (authorize_uses(c, AZURE_SHARED_KEY))
         return sign_shared_key(c);

@@ -3,7 +3,7 @@
  * directory as an empty blob without a trailing slash, whose metadata has hdi_isfolder=true. */
 #include "backend/azure/internal.h"
 
-#include "backend/aws/text.h"
+#include "base/date.h"
 #include "base/units.h"
 #include "base/xml.h"
 
@@ -60,7 +60,7 @@ static int list_item_field(struct list_parser *x, const char *path, const char *
     else if (strcmp(path, "Properties/Content-Length") == 0)
         item->has_size = zc_parse_uint(text, 0, INT64_MAX, &item->size) == 0;
     else if (strcmp(path, "Properties/Last-Modified") == 0)
-        s3_text_date(text, strlen(text), &item->object.exact_mtime_ns);
+        zc_date_parse(text, strlen(text), &item->object.exact_mtime_ns);
     else if (strcmp(path, "Properties/AccessTier") == 0)
         item->archived = strcmp(text, "Archive") == 0;
     else if (strcmp(path, "Properties/ResourceType") == 0)

@@ -4,6 +4,7 @@
 
 #include "backend/aws/error.h"
 #include "backend/aws/text.h"
+#include "base/date.h"
 
 #include <stdio.h>
 #include <strings.h>
@@ -20,7 +21,7 @@ bool azure_has_evidence(const struct http_call *c)
 static int64_t response_time(const char *text)
 {
     int64_t ns = 0;
-    s3_text_date(text, strlen(text), &ns);
+    zc_date_parse(text, strlen(text), &ns);
     return ns;
 }
 

@@ -8,7 +8,7 @@
  */
 #include "backend/cloud/bucket.h"
 
-#include "backend/aws/text.h"
+#include "base/date.h"
 #include "base/text.h"
 #include "base/utf8.h"
 
@@ -58,7 +58,7 @@ static void stat_describe_look(struct stat_op *st)
     bool other_kind = cloud_bucket_of(&st->op)->api->bare_markers &&
                       wants_marker != (o->attr.kind == ZC_KIND_DIR);
     const char *version = other_kind ? "" : o->version;
-    s3_text_date(date, strlen(date), &date_ns);
+    zc_date_parse(date, strlen(date), &date_ns);
     req->result.attr = http_attr(version, o->attr.size, o->exact_mtime_ns, o->attr.archived);
     req->result.text = version;
     req->result.mark = other_kind ? "" : o->mark;

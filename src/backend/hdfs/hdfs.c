@@ -10,9 +10,9 @@
  * twice.
  */
 #include "backend/hdfs/write.h"
-#include "backend/aws/text.h"
 #include "backend/temp_name.h"
 
+#include "base/date.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -40,7 +40,7 @@ static void stat_done(struct hdfs_write *w, int err)
     err = hdfs_write_status(w, err);
     if (err == 0 && w->file.type == HDFS_OTHER)
         err = hdfs_op_fail(&w->op, -ENOENT, "a symbolic link, which is not shown");
-    s3_text_date(w->op.call.http.date, strlen(w->op.call.http.date), &date_ns);
+    zc_date_parse(w->op.call.http.date, strlen(w->op.call.http.date), &date_ns);
     w->op.req->result.clock_lead_ns = zc_clock_lead_ns(w->op.call.asked_ns, date_ns);
     hdfs_write_done(w, err);
 }

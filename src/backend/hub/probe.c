@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The probe's requests to the Hub's API, which resolve the revision and check the access to a gated
  * repository. Mirrors implement only what huggingface_hub sends, so any other request may fail. */
-#include "backend/aws/text.h"
 #include "backend/hub/internal.h"
 #include "backend/layers/layers.h"
+#include "base/date.h"
 #include "base/json.h"
 
 #include <errno.h>
@@ -44,7 +44,7 @@ static int probe_check_commit(struct http_call *c)
             commit);
     if (!h->commit[0])
         snprintf(h->commit, sizeof(h->commit), "%s", commit);
-    s3_text_date(time, strlen(time), &h->pages.tree.mtime_ns);
+    zc_date_parse(time, strlen(time), &h->pages.tree.mtime_ns);
     h->gated = json_is_string(gated) || json_is_true(gated);
     h->resolved = true;
     return 0;

@@ -5,6 +5,7 @@
  * tests/it/stores/s3/test_sdk_parity.py has the reason for each difference.
  */
 #include "backend/s3/body.h"
+#include "base/date.h"
 #include "base/release.h"
 
 #include <errno.h>
@@ -259,7 +260,7 @@ int s3_call_build(struct s3_call *c)
     }
     if (c->unmodified_s) {
         /* Add a second: some stores compare with the fraction that Last-Modified omits. */
-        s3_text_http_date(c->unmodified_s + 1, http_date);
+        zc_date_format_http(c->unmodified_s + 1, http_date);
         call_add(&l, "If-Unmodified-Since", http_date);
     }
     call_headers(c, &l);

@@ -2,6 +2,7 @@
 /* The parser for the headers of S3 responses. */
 #include "backend/s3/internal.h"
 
+#include "base/date.h"
 #include "base/units.h"
 
 #include <string.h>
@@ -55,7 +56,7 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n)
         break;
     case 'l':
         if (zc_http_header_is(line, n, "Last-Modified", &v, &len) &&
-            s3_text_date(v, len, &a->modified_ns) < 0)
+            zc_date_parse(v, len, &a->modified_ns) < 0)
             a->modified_ns = 0;
         break;
     case 'c':
@@ -67,7 +68,7 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n)
         }
         break;
     case 'd':
-        if (zc_http_header_is(line, n, "Date", &v, &len) && s3_text_date(v, len, &a->date_ns) < 0)
+        if (zc_http_header_is(line, n, "Date", &v, &len) && zc_date_parse(v, len, &a->date_ns) < 0)
             a->date_ns = 0;
         break;
     case 'r':

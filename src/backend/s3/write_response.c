@@ -10,6 +10,7 @@
 #include "backend/s3/write.h"
 
 #include "backend/layers/layers.h"
+#include "base/date.h"
 #include "base/xml.h"
 
 #include <ctype.h>
@@ -64,7 +65,7 @@ int s3_result_parse(const char *s, size_t n, struct s3_result *out)
     int r = n <= S3_ERROR_BODY ? zc_xml_read(s, n, result_element, &p) : -EBADMSG;
     if (r < 0 || !p.good)
         return r == -ENOMEM ? r : -EBADMSG;
-    if (s3_text_date(p.modified, strlen(p.modified), &out->modified_ns) < 0)
+    if (zc_date_parse(p.modified, strlen(p.modified), &out->modified_ns) < 0)
         out->modified_ns = 0;
     return 0;
 }

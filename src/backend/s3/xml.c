@@ -8,6 +8,7 @@
 
 #include "backend/aws/text.h"
 #include "backend/aws/checksum.h"
+#include "base/date.h"
 #include "base/text.h"
 #include "base/units.h"
 
@@ -183,7 +184,7 @@ static void xml_leaf_end(struct s3_xml_list *l)
             xml_fail(l, -EBADMSG);
         break;
     case XML_MTIME:
-        if (s3_text_date(s, span.len, &p->object.mtime_ns) < 0)
+        if (zc_date_parse(s, span.len, &p->object.mtime_ns) < 0)
             p->object.mtime_ns = 0;
         break;
     case XML_TRUNCATED:

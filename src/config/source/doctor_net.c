@@ -3,7 +3,7 @@
  * answers. */
 #include "config/source/doctor.h"
 
-#include "backend/aws/text.h"
+#include "base/date.h"
 #include "base/release.h"
 
 #include <errno.h>
@@ -216,7 +216,7 @@ int zc_doc_get(struct zc_doctor *d, const char *who, const char *url, const stru
                     "%s does not answer in HTTP: %s", who, http.why);
         return r;
     }
-    bool dated = s3_text_date(http.date, strlen(http.date), &date_ns) == 0;
+    bool dated = zc_date_parse(http.date, strlen(http.date), &date_ns) == 0;
     *skew_ns = dated ? date_ns + ZC_NS_PER_S / 2 - zc_wall_ns() : INT64_MIN;
     /* Servers with TLS tell who comes without it. */
     if (strncasecmp(url, "http:", 5) == 0 && http.status == 400 &&

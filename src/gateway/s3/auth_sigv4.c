@@ -9,7 +9,7 @@
 #include "gateway/internal.h"
 
 #include "backend/aws/sign.h"
-#include "backend/aws/text.h"
+#include "base/date.h"
 
 #include <errno.h>
 #include <openssl/crypto.h>
@@ -106,7 +106,7 @@ static int auth_stamp(struct auth *a, const char *s)
     snprintf(iso, sizeof(iso), "%.4s-%.2s-%.2sT%.2s:%.2s:%.2sZ", s, s + 4, s + 6, s + 9, s + 11,
              s + 13);
     memcpy(a->stamp, s, sizeof(a->stamp));
-    return s3_text_date(iso, strlen(iso), &a->time_ns);
+    return zc_date_parse(iso, strlen(iso), &a->time_ns);
 }
 
 /* Parses a Date header such as "Thu, 24 Dec 2026 18:00:00 GMT". Python writes "-0000" for "GMT". */
@@ -114,9 +114,9 @@ static int auth_date(const char *date, int64_t *ns)
 {
     char text[30];
     if (strlen(date) != 31 || strcmp(date + 26, "-0000") != 0)
-        return s3_text_date(date, strlen(date), ns);
+        return zc_date_parse(date, strlen(date), ns);
     snprintf(text, sizeof(text), "%.26sGMT", date);
-    return s3_text_date(text, strlen(text), ns);
+    return zc_date_parse(text, strlen(text), ns);
 }
 
 static enum gateway_error auth_time(struct auth *a, struct gateway_req *r)

@@ -8,6 +8,7 @@
 #include "gateway/internal.h"
 
 #include "backend/aws/text.h"
+#include "base/date.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -40,7 +41,7 @@ static bool read_date(struct gateway_req *r, const char *name, int64_t *s)
 {
     int64_t ns;
     const char *v = zc_server_request_header(r->q, name);
-    if (!v || s3_text_date(v, strlen(v), &ns) < 0)
+    if (!v || zc_date_parse(v, strlen(v), &ns) < 0)
         return false;
     *s = ns / ZC_NS_PER_S;
     return true;
@@ -77,7 +78,7 @@ static bool read_needs_revalidation(struct gateway_req *r, const struct read *d)
 static void read_headers(struct gateway_req *r, const struct read *d)
 {
     char date[30], range[96];
-    s3_text_http_date(d->of.mtime_ns / ZC_NS_PER_S, date);
+    zc_date_format_http(d->of.mtime_ns / ZC_NS_PER_S, date);
     zc_server_header(r->q, "ETag", d->etag);
     zc_server_header(r->q, "Last-Modified", date);
     if (d->status == 304)
@@ -325,7 +326,7 @@ static void read_attributes(struct gateway_req *r, const struct read *d)
         zc_buf_addf(&b, "<ObjectSize>%" PRIu64 "</ObjectSize>", d->of.size);
     zc_buf_adds(&b, "</GetObjectAttributesResponse>");
     gateway_respond_xml(r, &b);
-    s3_text_http_date(d->of.mtime_ns / ZC_NS_PER_S, date);
+    zc_date_format_http(d->of.mtime_ns / ZC_NS_PER_S, date);
     zc_server_header(r->q, "Last-Modified", date);
 }
 

@@ -10,6 +10,7 @@
 #include "gateway/internal.h"
 
 #include "backend/aws/text.h"
+#include "base/date.h"
 #include "base/digest.h"
 
 #include <errno.h>
@@ -105,7 +106,7 @@ static bool metadata_is_current(const char *lines, const struct zc_stored *store
 {
     const char *time = metadata_time(lines);
     int64_t ns;
-    return time && s3_text_date(time, strcspn(time, "\n"), &ns) == 0 &&
+    return time && zc_date_parse(time, strcspn(time, "\n"), &ns) == 0 &&
            llabs(ns / ZC_NS_PER_S - stored->mtime_ns / ZC_NS_PER_S) <= METADATA_TOLERANCE_S;
 }
 
@@ -142,7 +143,7 @@ void gateway_metadata_written(struct gateway_req *r, struct gateway_store_result
     size_t n = strlen(sent->metadata);
     if (!sent->has_metadata)
         return;
-    s3_text_http_date(sent->of.mtime_ns / ZC_NS_PER_S, date);
+    zc_date_format_http(sent->of.mtime_ns / ZC_NS_PER_S, date);
     int more =
         snprintf(sent->metadata + n, sizeof(sent->metadata) - n, "%s%s\n", METADATA_TIME, date);
     if (more < 0 || (size_t)more >= sizeof(sent->metadata) - n)

@@ -5,6 +5,7 @@
 #include "backend/aws/text.h"
 #include "backend/s3/write.h"
 #include "base/buf.h"
+#include "base/date.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -133,7 +134,7 @@ static bool st_answer(const struct st_request *r, int status, const char *header
     char h[600], date[30];
     if (r->silent)
         return false;
-    s3_text_http_date(st.time_s, date);
+    zc_date_format_http(st.time_s, date);
     snprintf(h, sizeof(h), "Date: %s\r\nLast-Modified: %s\r\n%s", date, date,
              headers ? headers : "");
     return ht_reply(r->fd, status, h, body, n);

@@ -4,9 +4,9 @@
 #include "unit.h"
 
 #include "backend/hdfs/hdfs.h"
-#include "backend/aws/text.h"
 #include "backend/layers/layers.h"
 #include "base/buf.h"
+#include "base/date.h"
 #include "httptest.h"
 #include "net/client/net.h"
 
@@ -284,7 +284,7 @@ static bool serve_op(struct cluster *c, int fd, const struct ht_request *req, co
         return ht_reply(fd, 200, NULL, NULL, 0);
     status(f, "", one, sizeof(one));
     int n = snprintf(text, sizeof(text), "{\"FileStatus\":%s}", one);
-    s3_text_http_date(c->date, date);
+    zc_date_format_http(c->date, date);
     snprintf(value, sizeof(value), "Date: %s\r\n", date);
     return ht_reply(fd, 200, c->date ? value : NULL, text, (size_t)n);
 }

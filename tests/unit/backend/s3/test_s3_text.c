@@ -4,6 +4,7 @@
 #include "backend/aws/text.h"
 #include "backend/s3/xml.h"
 
+#include "base/date.h"
 #include "unit.h"
 
 #include <errno.h>
@@ -16,7 +17,7 @@
 static int64_t date_of(const char *s)
 {
     int64_t ns = 0;
-    int r = s3_text_date(s, strlen(s), &ns);
+    int r = zc_date_parse(s, strlen(s), &ns);
     return r < 0 ? r : ns;
 }
 
@@ -45,8 +46,15 @@ static void dates(void **state)
     for (size_t i = 0; i < ZC_ARRAY_SIZE(bad); i++)
         assert_int_equal(date_of(bad[i]), -EINVAL);
     char out[30];
-    s3_text_http_date(784111777, out);
+    zc_date_format_http(784111777, out);
     assert_string_equal(out, "Sun, 06 Nov 1994 08:49:37 GMT");
+}
+
+static void dates_ignore_the_local_time_zone(void **state)
+{
+    setenv("TZ", "NZST-12NZDT,M9.5.0,M4.1.0/3", 1);
+    tzset();
+    dates(state);
 }
 
 static void ranges(void **state)
@@ -263,13 +271,10 @@ static void errors(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(dates),
-        cmocka_unit_test(ranges),
-        cmocka_unit_test(versions),
-        cmocka_unit_test(names),
-        cmocka_unit_test(escapes),
-        cmocka_unit_test(lists),
-        cmocka_unit_test(lists_that_are_none),
+        cmocka_unit_test(dates),  cmocka_unit_test(dates_ignore_the_local_time_zone),
+        cmocka_unit_test(ranges), cmocka_unit_test(versions),
+        cmocka_unit_test(names),  cmocka_unit_test(escapes),
+        cmocka_unit_test(lists),  cmocka_unit_test(lists_that_are_none),
         cmocka_unit_test(errors),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
