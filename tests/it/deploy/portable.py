@@ -24,8 +24,8 @@ DATA = make_bytes(5 * MIB + 77, 1)
 SMALL = DATA[:70001]
 ARM64_KERNEL = "6.12-arm64-16k"
 SYSROOT = pathlib.Path(s3.CACHE, "release/toolchain-x86_64/x86_64-conda-linux-gnu/sysroot")
-LIBRARIES = ["curl", "expat", "gnutls28", "jansson", "libfuse", "libmicrohttpd", "libtasn1-6", "lmdb", "nettle",
-             "nghttp2", "openssl", "xxhash"]
+LIBRARIES = ["curl", "expat", "gnutls28", "jansson", "libfuse", "libmicrohttpd", "libtasn1-6", "libunistring", "lmdb",
+             "nettle", "nghttp2", "openssl", "xxhash"]
 
 
 def released(pattern):
