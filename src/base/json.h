@@ -13,8 +13,6 @@
 
 #include <jansson.h>
 
-#define zc_json_member json_object_getn
-
 json_t *zc_json_at(const json_t *v, const char *path); /* borrowed reference, or NULL */
 const char *zc_json_text(const json_t *v, const char *path);
 uint64_t zc_json_count(const json_t *v, const char *path); /* a negative number reads as 0 */

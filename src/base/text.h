@@ -1,25 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Text helpers that tolerate what editors and shells put into files: byte order marks, any line
- * ending, stray whitespace and quotes. Others make text safe for a terminal or a shell. */
+/* Text helpers that tolerate what editors and shells put into files: any line ending, stray
+ * whitespace and quotes. Others make text safe for a terminal or a shell. */
 #ifndef ZC_TEXT_H
 #define ZC_TEXT_H
 
 #include "base/base.h"
 #include <stdio.h>
 #include <string.h>
-
-#define ZC_TEXT_UTF16 SIZE_MAX
-
-/* Returns the length of the UTF-8 byte order mark at the start of the text, or 0 without one.
- * Returns ZC_TEXT_UTF16 for UTF-16 text, which is recognized by its byte order mark or by a NUL in
- * one of the first two bytes. */
-static inline size_t zc_text_bom_length(const char *s, size_t n)
-{
-    if (n >= 2 &&
-        (memcmp(s, "\xff\xfe", 2) == 0 || memcmp(s, "\xfe\xff", 2) == 0 || !s[0] != !s[1]))
-        return ZC_TEXT_UTF16;
-    return n >= 3 && memcmp(s, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
-}
 
 /* Returns the length of the first line of the text and stores the offset of the next line in *next.
  * A line ends with LF, CR LF or CR. */

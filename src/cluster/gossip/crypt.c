@@ -6,7 +6,8 @@
  */
 #include "cluster/gossip/crypt.h"
 
-#include "base/text.h"
+#include "base/codec.h"
+#include "base/hex.h"
 
 #include <errno.h>
 #include <string.h>
@@ -68,57 +69,13 @@ const uint8_t *zc_keyring_key(const struct zc_keyring *k, size_t i, size_t *n)
 
 /* ---- key files ---- */
 
-static int hex_value(char c)
-{
-    return c >= '0' && c <= '9'   ? c - '0'
-           : c >= 'a' && c <= 'f' ? c - 'a' + 10
-           : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                  : -1;
-}
-
-static int base64_value(char c)
-{
-    return c >= 'A' && c <= 'Z'   ? c - 'A'
-           : c >= 'a' && c <= 'z' ? c - 'a' + 26
-           : c >= '0' && c <= '9' ? c - '0' + 52
-           : c == '+' || c == '-' ? 62
-           : c == '/' || c == '_' ? 63
-                                  : -1;
-}
-
 /* The bytes of one line; 0 when it is neither hex nor base64 of a key. */
 static size_t key_decode(const char *s, size_t n, uint8_t out[32])
 {
-    if (n == 32 || n == 48 || n == 64) {
-        size_t i = 0;
-        while (i < n && hex_value(s[i]) >= 0)
-            i++;
-        if (i == n) {
-            for (i = 0; i < n / 2; i++)
-                out[i] = (uint8_t)(hex_value(s[2 * i]) << 4 | hex_value(s[2 * i + 1]));
-            return n / 2;
-        }
-    }
-    while (n > 0 && s[n - 1] == '=')
-        n--;
-    size_t len = n * 6 / 8;
-    if (len != 16 && len != 24 && len != 32)
-        return 0;
-    uint32_t bits = 0, have = 0;
-    size_t at = 0;
-    for (size_t i = 0; i < n; i++) {
-        int v = base64_value(s[i]);
-        if (v < 0)
-            return 0;
-        bits = bits << 6 | (uint32_t)v;
-        have += 6;
-        if (have >= 8) {
-            have -= 8;
-            if (at < len)
-                out[at++] = (uint8_t)(bits >> have);
-        }
-    }
-    return (bits & ((1u << have) - 1)) == 0 ? len : 0;
+    if ((n == 32 || n == 48 || n == 64) && zc_hex_decode(s, n / 2, ZC_HEX_ANY_CASE, out))
+        return n / 2;
+    ssize_t len = zc_base64_decode(s, n, ZC_BASE64_ANY, 32, out);
+    return len == 16 || len == 24 || len == 32 ? (size_t)len : 0;
 }
 
 int zc_keyring_parse(const char *text, size_t n, struct zc_keyring **out, struct zc_error *e)
@@ -126,12 +83,8 @@ int zc_keyring_parse(const char *text, size_t n, struct zc_keyring **out, struct
     struct zc_keyring *k = calloc(1, sizeof(*k));
     if (!k)
         return zc_error_set(e, -ENOMEM, "out of memory");
-    size_t mark = zc_text_bom_length(text, n);
-    int r = mark != ZC_TEXT_UTF16
-                ? 0
-                : zc_error_set(e, -EINVAL, "it is saved as UTF-16: save it as UTF-8");
-    int line = 0;
-    for (size_t at = mark; at < n && r == 0;) {
+    int r = 0, line = 0;
+    for (size_t at = 0; at < n && r == 0;) {
         const char *s = text + at, *nl = memchr(s, '\n', n - at);
         size_t len = nl ? (size_t)(nl - s) : n - at;
         at += len + 1;

@@ -4,6 +4,7 @@
  * while anything is sent: other threads leave what they want under the lock and wake it, and it
  * leaves views and counters there.
  */
+#include "base/text_file.h"
 #include "cluster/gossip/driver.h"
 #include "base/log.h"
 #include "base/plural.h"
@@ -88,25 +89,12 @@ static const struct zc_swim_ops ops = {op_random, op_packet, op_stream, op_event
 
 int zc_member_keys_load(const char *file, struct zc_keyring **out, struct zc_error *err)
 {
+    zc_autosecret struct zc_buf b = {0};
     zc_autoclose int fd = open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (fd < 0)
-        return zc_error_set(err, -errno, "%s: %s", file, strerror(errno));
-    zc_autobuf struct zc_buf b = {.max = 2 * KEY_FILE_MAX};
-    int r = zc_buf_reserve(&b, KEY_FILE_MAX);
+    int r = zc_text_read_fd(fd, file, KEY_FILE_MAX, &b, err);
     if (r < 0)
-        return zc_error_set(err, r, "no memory");
-    for (;;) {
-        ssize_t n = read(fd, b.p + b.len, KEY_FILE_MAX - b.len);
-        if (n < 0)
-            return zc_error_set(err, -errno, "%s: %s", file, strerror(errno));
-        b.len += (size_t)n;
-        if (b.len == KEY_FILE_MAX)
-            return zc_error_set(err, -EFBIG, "%s: too large for keys", file);
-        if (n == 0)
-            break;
-    }
+        return r;
     r = zc_keyring_parse(b.p, b.len, out, err);
-    explicit_bzero(b.p, b.len);
     if (r < 0)
         zc_error_prefix(err, "%s", file);
     return r;

@@ -5,6 +5,7 @@
  * Names are looked up again, since the nodes behind one change: often until there is an address,
  * then from time to time.
  */
+#include "base/units.h"
 #include "cluster/gossip/driver.h"
 #include "base/log.h"
 #include "base/thread.h"
@@ -204,16 +205,12 @@ static int parse_one(const char *p, size_t n, struct seed *out, struct zc_error 
         if (colon)
             host_n = (size_t)(colon - host);
     }
-    unsigned long value = ZC_MEMBER_PORT;
-    if (colon) {
-        value = 0;
-        for (const char *d = colon + 1; d < end && value < 65536; d++)
-            value = *d >= '0' && *d <= '9' ? value * 10 + (unsigned)(*d - '0') : 65536;
-    }
-    if (host_n == 0 || value == 0 || value > 65535)
+    uint64_t value = ZC_MEMBER_PORT;
+    if (host_n == 0 ||
+        (colon && zc_parse_uintn(colon + 1, (size_t)(end - colon - 1), 1, UINT16_MAX, &value) < 0))
         return zc_error_set(err, -EINVAL, "not HOST[:PORT]: %.*s", (int)n, p);
     *out = (struct seed){.host = strndup(host, host_n)};
-    snprintf(out->port, sizeof(out->port), "%lu", value);
+    snprintf(out->port, sizeof(out->port), "%u", (uint16_t)value);
     return out->host ? 0 : zc_error_set(err, -ENOMEM, "no memory");
 }
 

@@ -2,6 +2,8 @@
 /* See id.h. The file holds 32 hex digits and a newline, and is replaced by rename. */
 #include "cluster/membership/id.h"
 
+#include "base/replace.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -29,35 +31,15 @@ static int id_read(const char *file, uint8_t id[ZC_NODE_ID])
     return 0;
 }
 
-static int id_write(const char *file, const char *temporary, const char *text)
-{
-    zc_autoclose int fd =
-        open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (fd < 0)
-        return -errno;
-    ssize_t n = write(fd, text, ID_TEXT);
-    int r = n < 0 ? -errno : n < ID_TEXT ? -ENOSPC : 0;
-    if (r == 0 && (fsync(fd) < 0 || rename(temporary, file) < 0))
-        r = -errno;
-    if (r < 0)
-        unlink(temporary);
-    return r;
-}
-
 int cluster_id_renew(const char *file, uint8_t id[ZC_NODE_ID], struct zc_error *err)
 {
     uint8_t drawn[ZC_NODE_ID];
     char text[ID_TEXT + 1];
-    zc_autofree char *temporary = NULL;
     if (getrandom(drawn, sizeof(drawn), 0) != (ssize_t)sizeof(drawn))
         return zc_error_set(err, -EIO, "cannot generate an id for this node: %s", strerror(errno));
-    if (asprintf(&temporary, "%s.new", file) < 0) {
-        temporary = NULL;
-        return zc_error_set(err, -ENOMEM, "no memory");
-    }
     zc_digest_hex(text, zc_digest_load(drawn));
     strcpy(text + ZC_DIGEST_HEX, "\n");
-    int r = id_write(file, temporary, text);
+    int r = zc_replace(&(struct zc_replacement){AT_FDCWD, file, .sync = true}, text, ID_TEXT);
     if (r < 0)
         return zc_error_set(err, r, "cannot save this node's id in '%.300s': %s", file,
                             strerror(-r));

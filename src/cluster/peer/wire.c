@@ -2,6 +2,8 @@
 /* See wire.h. */
 #include "cluster/peer/wire.h"
 
+#include "base/units.h"
+
 #include <endian.h>
 #include <errno.h>
 #include <limits.h>
@@ -14,18 +16,7 @@
 
 static int wire_number(const char *s, size_t n, uint64_t *out)
 {
-    uint64_t v = 0;
-    if (n == 0 || n > 19)
-        return -EINVAL;
-    for (size_t i = 0; i < n; i++) {
-        if (s[i] < '0' || s[i] > '9')
-            return -EINVAL;
-        v = v * 10 + (uint64_t)(s[i] - '0');
-    }
-    if (v > INT64_MAX)
-        return -EINVAL;
-    *out = v;
-    return 0;
+    return n > 19 || zc_parse_uintn(s, n, 0, INT64_MAX, out) < 0 ? -EINVAL : 0;
 }
 
 /* Exactly 32 hex digits. */

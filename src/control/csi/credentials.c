@@ -7,9 +7,10 @@
  * often read the same Secret. */
 #include "control/csi/volume.h"
 
+#include "base/codec.h"
+
 #include <assert.h>
 #include <errno.h>
-#include <openssl/evp.h>
 #include <string.h>
 
 #define CREDENTIALS_FILE_MAX (512 * ZC_KIB)
@@ -200,19 +201,16 @@ static int credentials_check_login(const struct csi_volume *v, const struct csi_
 /* Appends the decoded bytes of base64 text, which may have line breaks. */
 static bool credentials_decode(const char *text, struct zc_buf *out)
 {
-    int length = (int)strlen(text), n = 0, last = 0;
-    EVP_ENCODE_CTX *decoder = EVP_ENCODE_CTX_new();
-    bool ok = decoder && zc_buf_reserve(out, (size_t)length + 3) == 0;
-    if (ok) {
-        uint8_t *to = (uint8_t *)out->p;
-        EVP_DecodeInit(decoder);
-        ok = EVP_DecodeUpdate(decoder, to, &n, (const uint8_t *)text, length) >= 0 &&
-             EVP_DecodeFinal(decoder, to + n, &last) > 0;
+    if (zc_buf_reserve(out, strlen(text)) < 0)
+        return false;
+    size_t digits = 0;
+    for (; *text; text++) {
+        if (!strchr(" \t\r\n", *text))
+            out->p[digits++] = *text;
     }
-    EVP_ENCODE_CTX_free(decoder);
-    if (ok)
-        out->len = (size_t)n + (size_t)last;
-    return out->len > 0;
+    ssize_t n = zc_base64_decode(out->p, digits, ZC_BASE64_STANDARD, digits, out->p);
+    out->len = n < 0 ? 0 : (size_t)n;
+    return n > 0;
 }
 
 static int credentials_add_file(struct csi_volume *v, const struct zc_source_option *option,

@@ -4,6 +4,7 @@
 #include "control/csi/names.h"
 
 #include "base/log.h"
+#include "base/replace.h"
 #include "base/text.h"
 #include "control/client/ctl_path.h"
 #include "control/client/pod.h"
@@ -42,12 +43,9 @@ static int names_replace(const char *path, const json_t *all)
 {
     if (json_object_size(all) == 0)
         return unlink(path) < 0 && errno != ENOENT ? -errno : 0;
-    zc_autofree char *temporary = zc_text_format("%s.new", path);
     zc_autofree char *text = json_dumps(all, JSON_COMPACT);
-    if (!temporary || !text)
-        return -ENOMEM;
-    zc_autoclose int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    return fd < 0 || dprintf(fd, "%s", text) < 0 || rename(temporary, path) < 0 ? -errno : 0;
+    return text ? zc_replace(&(struct zc_replacement){AT_FDCWD, path}, text, strlen(text))
+                : -ENOMEM;
 }
 
 void csi_names_write(struct csi_state *state, const char *mountpoint)

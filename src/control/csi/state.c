@@ -3,6 +3,7 @@
 #include "control/csi/state.h"
 
 #include "base/path.h"
+#include "base/replace.h"
 #include "base/text.h"
 
 #include <dirent.h>
@@ -52,16 +53,8 @@ static int state_write(struct csi_state *s, const char *name, const char *p, siz
 {
     if (state_has(s, name, p, n))
         return 0;
-    zc_autoclose int fd = openat(s->dir, "new", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return -errno;
-    for (size_t done = 0; done < n;) {
-        ssize_t written = write(fd, p + done, n - done);
-        if (written < 0)
-            return -errno;
-        done += (size_t)written;
-    }
-    return renameat(s->dir, "new", s->dir, name) < 0 ? -errno : 0;
+    /* A temporary file beside `name` would be listed as an entry after a crash. */
+    return zc_replace(&(struct zc_replacement){s->dir, name, .temporary = "new"}, p, n);
 }
 
 static int state_is_entry(const struct dirent *entry)

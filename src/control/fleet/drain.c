@@ -56,7 +56,7 @@ static bool batch_owned(const struct leave_batch *s, const struct zc_cache_resid
 static int batch_add_file(void *user, const struct zc_cache_resident *r)
 {
     struct leave_batch *s = user;
-    const char *at = json_string_value(zc_json_member(s->cfg->places, r->source, r->source_len));
+    const char *at = json_string_value(json_object_getn(s->cfg->places, r->source, r->source_len));
     if (!at || r->id.id.hi % s->batches != s->batch || !batch_owned(s, r))
         return 0;
     if (!zc_grow(s->paths, s->cap, s->n + 1))

@@ -4,6 +4,7 @@
 #include "base/json.h"
 
 #include <errno.h>
+#include <stdckdint.h>
 #include <string.h>
 
 #define N(v) ((json_int_t)(v))
@@ -55,7 +56,7 @@ json_t *zc_kept_json(const struct zc_kept_of *of, size_t n)
 static void sums_add(json_t *to, const char *name, uint64_t n)
 {
     json_int_t sum; /* of what other nodes say, which may be anything */
-    if (__builtin_add_overflow(zc_json_count(to, name), n, &sum))
+    if (ckd_add(&sum, zc_json_count(to, name), n))
         return;
     json_object_set_new(to, name, json_integer(sum));
 }

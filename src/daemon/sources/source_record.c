@@ -5,6 +5,7 @@
 #include "base/json.h"
 #include "base/lock.h"
 #include "base/log.h"
+#include "base/replace.h"
 #include "base/text.h"
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
@@ -170,22 +171,10 @@ static int record_encode(struct zc_daemon *d, char **out)
 static int record_replace(const char *path, const char *text, struct stat *written)
 {
     size_t size = strlen(text);
-    zc_autofree char *temp = zc_text_format("%s.new", path);
-    if (!temp)
-        return -ENOMEM;
     if (size > RECORD_BYTES_MAX)
         return -EFBIG;
-    unlink(temp); /* a killed daemon may have left it */
-    zc_autoclose int fd = open(temp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return -errno;
-    errno = ENOSPC; /* the cause of a short write */
-    if (write(fd, text, size) == (ssize_t)size && fstat(fd, written) == 0 &&
-        rename(temp, path) == 0)
-        return 0;
-    int r = -errno;
-    unlink(temp);
-    return r;
+    int r = zc_replace(&(struct zc_replacement){AT_FDCWD, path}, text, size);
+    return r == 0 && lstat(path, written) < 0 ? -errno : r;
 }
 
 static int record_write(struct zc_daemon *d, struct zc_error *err)

@@ -7,7 +7,7 @@
 #include "cluster/peer/tls/tls.h"
 
 #include "base/hex.h"
-#include "base/text.h"
+#include "base/text_file.h"
 
 #include <errno.h>
 #include <openssl/bio.h>
@@ -282,28 +282,11 @@ int zc_peer_tls_trusts(const struct zc_peer_tls *t, const void *der, size_t n)
 /* NULL, and why in *e. */
 static char *tls_file(const char *path, const char *option, int *e, struct zc_error *err)
 {
-    FILE *f = fopen(path, "re");
-    char *text = NULL;
-    if (!f) {
-        *e = zc_error_set(err, -errno, "--%s %s: %s", option, path, strerror(errno));
-        return NULL;
-    }
-    size_t n = 0;
-    text = calloc(1, TLS_FILE_MAX + 1);
-    if (text)
-        n = fread(text, 1, TLS_FILE_MAX, f);
-    bool bad = !text || ferror(f) || n == TLS_FILE_MAX || strlen(text) != n;
-    fclose(f);
-    if (!bad)
-        return text;
-    *e = text ? -EINVAL : -ENOMEM;
-    if (text && zc_text_bom_length(text, n) == ZC_TEXT_UTF16)
-        zc_error_set(err, *e, "--%s %s is saved as UTF-16: save it as UTF-8", option, path);
-    else
-        zc_error_set(err, *e, "--%s %s: cannot be read, or is not a PEM file", option, path);
-    if (text)
-        OPENSSL_cleanse(text, n);
-    free(text);
+    zc_autosecret struct zc_buf text = {0};
+    *e = zc_text_read(path, TLS_FILE_MAX, &text, err);
+    if (*e == 0)
+        return zc_buf_steal(&text);
+    zc_error_prefix(err, "--%s", option);
     return NULL;
 }
 

@@ -11,6 +11,7 @@
 
 #include "base/lock.h"
 #include "base/log.h"
+#include "base/replace.h"
 #include "base/text.h"
 
 #include <errno.h>
@@ -41,17 +42,11 @@ static FILE *storage_open(const struct zc_pins *p, const char *name)
 static int storage_replace(const struct zc_pins *p, const char *name, const void *data, size_t n)
 {
     zc_autofree char *path = zc_text_format("%s/%s", p->dir, name);
-    zc_autofree char *temp = zc_text_format("%s/%s.new", p->dir, name);
-    if (!path || !temp)
+    if (!path)
         return -ENOMEM;
-    errno = ENOSPC; /* the cause of a short write */
-    zc_autoclose int fd = open(temp, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd >= 0 && (n == 0 || write(fd, data, n) == (ssize_t)n) && fdatasync(fd) == 0 &&
-        rename(temp, path) == 0)
-        return 0;
-    int r = -errno;
-    unlink(temp);
-    zc_warn("cannot write %s: %s; a restart may lose changes of pins", path, strerror(-r));
+    int r = zc_replace(&(struct zc_replacement){AT_FDCWD, path, .sync = true}, data, n);
+    if (r < 0)
+        zc_warn("cannot write %s: %s; a restart may lose changes of pins", path, strerror(-r));
     return r;
 }
 

@@ -130,8 +130,7 @@ static void test_rotation(void **state)
         "AAECAwQFBgcICQoLDA0ODw==\n",
         "AAECAwQFBgcICQoLDA0ODw==\n# next\n101112131415161718191a1b1c1d1e1f\n",
         "101112131415161718191a1b1c1d1e1f\nAAECAwQFBgcICQoLDA0ODw==\n",
-        ("\xef\xbb\xbf"
-         "101112131415161718191a1b1c1d1e1f \r\n"), /* as Notepad saves it */
+        "101112131415161718191a1b1c1d1e1f \r\n",
     };
     struct zc_keyring *k[4];
     for (int i = 0; i < 4; i++) {
@@ -171,13 +170,6 @@ static void test_key_files(void **state)
         assert_true(strlen(e.text) > 10);
         assert_null(strstr(e.text, "AAEC")); /* words never hold a key */
     }
-    struct zc_keyring *wide = NULL;
-    struct zc_error why = {0};
-    assert_int_equal(zc_keyring_parse("\xff\xfe"
-                                      "1\0",
-                                      4, &wide, &why),
-                     -EINVAL);
-    assert_non_null(strstr(why.text, "UTF-16"));
     zc_autobuf struct zc_buf many = {0};
     for (int i = 0; i < 17; i++)
         zc_buf_adds(&many, "101112131415161718191a1b1c1d1e1f\n");

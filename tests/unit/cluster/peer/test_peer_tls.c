@@ -403,7 +403,7 @@ static void files_that_do_not_fit(void **state)
     }
     unlink(f.cert);
     mkdir(f.cert, 0700);
-    load_fails(&f, -EINVAL, "--tls-cert", "cannot be read");
+    load_fails(&f, -EISDIR, "--tls-cert", "cannot read");
     rmdir(f.cert);
     struct issued *all[] = {&root, &other, &leaf, &old, &early, &client, &server, &child};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(all); i++)
