@@ -34,55 +34,11 @@ from support.sources import Source
 from support.stores import STORES, TOKEN_LIFE, Stores
 from support.zcache import Zcache
 
-pytest_plugins = ["support.reporting", "support.time_limit"]
+pytest_plugins = ["support.reporting", "support.time_limit", "support.workers"]
 
-NEED_HDFS = ["webhdfs", "httpfs", "router", "two"]
-# Which tests share one of HDFS's clusters, and so a worker: each worker would start its own, which takes 25 to 35 s
-# of processor time. What is named by kind (NEED_HDFS) belongs to the first.
-CLUSTERS = {
-    "hdfs": ["test_hdfs.py::TestSimple", "test_hdfs_", "test_doctor.py::TestOneNameNode", "of_hdfs_", "in_hdfs",
-             "test_one_that_freezes", "test_nodes_come_and_go"],
-    "hdfs-secure": ["test_hdfs.py::TestKerberos", "test_hdfs.py::TestSecurePair", "test_doctor.py::TestKerberos",
-                    "test_csi.py::test_a_volume_reads_secure_hdfs"],
-    "hdfs-pair": ["test_hdfs.py::TestPair", "test_hdfs.py::TestOlder", "test_doctor.py::TestHdfs"],
-    "hdfs-router": ["test_router.py", "[router"],
-    "ceph": ["test_s3_servers.py", "deviations_of_ceph"],
-    "clouds": ["test_cloud_"],  # these share the emulators
-}
-# These wait for most of their time. They come early, so that no worker is left alone with them at the end.
-WAITING = ("test_cluster", "test_lost_responses.py", "test_gateway.py", "test_member_", "test_operating.py",
-           "test_credentials.py", "test_faults.py", "test_removed_daemon_files.py", "test_unsent_files.py",
-           "test_requests.py", "test_write_programs.py", "test_ending_waits.py", "test_waiting_callers.py",
-           "test_differential.py", "test_saves.py", "test_guarantees.py", "test_file_operations.py")
-SHORT = ("test_errors.py", "test_credentials_wrong.py", "test_mount.py", "test_names.py")  # come last
-SPREAD = ("test_cluster.py", "test_cluster_prefetch.py", "test_upgrade.py", "test_lost_responses.py",
-          "test_failing_stores.py", "test_write_conflicts.py", "test_differential.py::test_all",
-          "test_preempted_training.py", "test_overload.py", "test_slow_stores.py", *SHORT)
-HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_router", "hdfs_secure", "secure_pair"}
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 
 running_clusters = contextlib.ExitStack()
-
-
-def pytest_xdist_make_scheduler(config, log):
-    """A worker gets tests by file or class, since they share fixtures, but those of SPREAD one by one."""
-    from xdist.scheduler import LoadScopeScheduling
-
-    class Scheduling(LoadScopeScheduling):
-        def _split_scope(self, nodeid):
-            for cluster, names in CLUSTERS.items():
-                if any(name in nodeid for name in names):
-                    return cluster
-            if any("[" + kind in nodeid for kind in NEED_HDFS):
-                return "hdfs"
-            path, _, test = nodeid.partition("::")
-            if f"{os.path.basename(path)}::{test}".startswith(SPREAD):
-                return nodeid
-            if "test_contract.py" in nodeid:
-                return "contract-" + nodeid.rpartition("[")[2].rstrip("]")
-            return super()._split_scope(nodeid)
-
-    return Scheduling(config, log)
 
 
 def pytest_configure(config):
@@ -100,7 +56,7 @@ def pytest_collection_finish():
 
 
 def pytest_fixture_setup(fixturedef, request):
-    if fixturedef.argname in HDFS_FIXTURES and fixturedef.scope == "session":
+    if fixturedef.argname in tiers.HDFS_FIXTURES and fixturedef.scope == "session":
         running_clusters.callback(fixturedef.finish, request)
 
 
@@ -274,8 +230,8 @@ def server(request, stores):
     return stores.get(request.param)
 
 
-@pytest.fixture(params=[(k, t) for k in STORES for t in (False, True)],
-                ids=[f"{k}-{t}" for k in STORES for t in ("http", "https")])
+@pytest.fixture(params=[tiers.on(k, value=(k, t)) for k in ("versitygw", "minio") for t in (False, True)],
+                ids=lambda case: f"{case[0]}-{'https' if case[1] else 'http'}")
 def any_server(request, stores):
     """Each store in turn, over http and https."""
     return stores.get(*request.param)
@@ -338,17 +294,6 @@ def hdfs_secure(base):
              "dfs.namenode.delegation.token.max-lifetime": TOKEN_LIFE * 2000}
     with hdfs.KerberosCluster(os.path.join(base, "hdfs-krb"), datanodes=1, extra=extra) as c:
         yield c
-
-
-@pytest.hookimpl(tryfirst=True)  # before -m selects
-def pytest_collection_modifyitems(items):
-    """What needs HDFS comes first: these tests share few workers, which so have the longest way."""
-    for item in items:
-        if HDFS_FIXTURES & set(item.fixturenames) or any("[" + k in item.name for k in NEED_HDFS):
-            item.add_marker("hdfs")
-        tiers.assign(item)
-    items.sort(key=lambda i: (i.get_closest_marker("hdfs") is None, not i.path.name.startswith(WAITING),
-                              i.path.name.startswith(SHORT)))
 
 
 @pytest.fixture

@@ -14,6 +14,7 @@ from support.layouts import layout_fixture  # noqa: F401
 from support.moved_files import ACTIONS, MOVES, File
 from support.programs import ENV, FUNCTIONS, GIVEN, LATER, SCRIPTS
 from support.sources import Source
+from support.tiers import on
 
 # The configurations in SOURCES are fast enough for the nightly tier. Those in MORE take minutes.
 SOURCES = [("versitygw", ""), ("versitygw", "--write-back")]
@@ -21,7 +22,7 @@ MORE = list(itertools.product(("file", "minio", "webhdfs"), ("", "--write-back")
 
 
 @pytest.fixture(scope="module", ids="".join, params=[
-    *SOURCES, *(pytest.param(more, marks=pytest.mark.full) for more in MORE)])
+    *SOURCES, *(on(more[0], pytest.mark.full, value=more) for more in MORE)])
 def source(request, base):
     """Provides each source in turn. Its attribute `options` holds the mount options to use."""
     kind, option = request.param

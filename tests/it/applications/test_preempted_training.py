@@ -15,6 +15,8 @@ from support.filtered_bucket import BUSY
 from support.loopback import Nodes
 from support.paths import ROOT
 
+pytestmark = pytest.mark.spread
+
 PREEMPTIONS = 30
 FILES = {f"train/{i:02}": random.Random(i).randbytes(256) for i in range(40)} | {"run/config": b"{}"}
 

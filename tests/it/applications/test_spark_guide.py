@@ -17,6 +17,7 @@ from support.loopback import agree
 from support.paths import ROOT, python_of
 from support.recipes import objects
 from support.sources import HdfsStore
+from support.tiers import on
 from support.zcache import wait_for
 
 pytestmark = pytest.mark.full
@@ -136,7 +137,7 @@ def assert_stored_predictions(site, work, files):
     assert sh(*read, f"{work}/predictions", "prediction") == sh(*read, str(site.table), "label")
 
 
-@pytest.mark.parametrize("access", ["webhdfs", "mount", "s3a", "s3a-magic"])
+@pytest.mark.parametrize("access", [on("webhdfs"), "mount", "s3a", "s3a-magic"])
 def test_the_example_trains_on_two_workers_and_overwrites_its_output(zc, site, work, access):
     names, settings = {}, spark.guide_settings("Configuring Spark")
     if access == "mount":

@@ -41,8 +41,8 @@ class Epochs:
 @pytest.mark.parametrize("any_server", [
     pytest.param(("versitygw", True), id="versitygw-https"),
     pytest.param(("versitygw", False), id="versitygw-http", marks=pytest.mark.full),  # as the next test
-    pytest.param(("minio", True), id="minio-https"),
-    pytest.param(("minio", False), id="minio-http"),
+    pytest.param(("minio", True), id="minio-https", marks=pytest.mark.full),
+    pytest.param(("minio", False), id="minio-http", marks=pytest.mark.full),
 ], indirect=True)
 def test_two_epochs(zc, stores, any_server, images):
     folder, manifest = images
@@ -57,6 +57,7 @@ def test_two_epochs(zc, stores, any_server, images):
     epochs.end()
 
 
+@pytest.mark.full_cases("versitygw")
 def test_an_epoch_after_warm_asks_nothing(zc, stores, server, images):
     folder, manifest = images
     m = zc.mount("s3://" + stores.bucket(server, "images", folder), "--metadata-ttl", "indefinite",

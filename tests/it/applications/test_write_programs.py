@@ -14,7 +14,10 @@ from support.data import files_below, make_bytes
 from support.layouts import LAYOUTS, layout_fixture  # noqa: F401
 from support.paths import ROOT, python_of
 from support.sources import Source
+from support.tiers import on
 from support.zcache import wait_for
+
+pytestmark = pytest.mark.waits
 
 WRITE = os.path.join(ROOT, "tests/writers/write.py")
 DEBIAN = ["npy", "memmap", "hdf5", "lmdb", "zip", "torch"]
@@ -60,7 +63,7 @@ def copied(place, work):
 
 s3_only = pytest.mark.parametrize("source", ["versitygw"], indirect=True)
 each_store = pytest.mark.parametrize(
-    "source", ["versitygw", "file", pytest.param("webhdfs", marks=pytest.mark.full)], indirect=True)
+    "source", ["versitygw", "file", on("webhdfs", pytest.mark.full)], indirect=True)
 
 
 def each(test):

@@ -312,6 +312,7 @@ def remove(path):
     os.unlink(path)
 
 
+@pytest.mark.full_cases("truncate_all", "scribble_all", "scribble_some", "text")
 @pytest.mark.sanitized
 @pytest.mark.parametrize("damage", [truncate_half, truncate_all, scribble_head, scribble_all, scribble_some,
                                     text, remove], ids=lambda f: f.__name__)
@@ -341,6 +342,7 @@ def test_damaged_index(zc, stores, tree, damage):
     assert third.requests()["gets"] == own, "the rebuilt cache was not kept"
 
 
+@pytest.mark.full_cases("scribbled", "grown")
 @pytest.mark.sanitized
 @pytest.mark.parametrize("how", ["truncated", "scribbled", "scribbled-in-small-chunks", "grown", "gone"])
 def test_damaged_files_after_a_kill(zc, stores, tree, how):

@@ -290,6 +290,7 @@ def failing_disk(base):
     os.unlink(image)
 
 
+@pytest.mark.full_cases("large/forty")
 @pytest.mark.sanitized
 @pytest.mark.parametrize("path", ["large/forty", "chunk-1"])
 def test_disk_that_cannot_be_read(failing_disk, zc, stores, tree, path):

@@ -22,6 +22,8 @@ from support.idle_clock import IDLE_CLOCK, no_timer_of
 from support.loopback import said
 from support.zcache import settle, wait_for
 
+pytestmark = [pytest.mark.waits, pytest.mark.spread]
+
 
 @pytest.fixture(scope="module")
 def data(base):
@@ -97,6 +99,7 @@ def nothing_from(store):
     assert store.gets <= twice, (store.gets, twice)
 
 
+@pytest.mark.in_default
 @pytest.mark.parametrize("n", [3, pytest.param(7, marks=pytest.mark.full)])
 def test_each_byte_is_read_from_the_store_once(make, data, n):
     """All nodes read all files at once, each in an order of its own."""
@@ -163,6 +166,8 @@ def test_all_want_the_same_cold_file(make, data):
     store.gave_at_most(gets=chunks, size=1.05 * data.sizes["large/0"])
 
 
+@pytest.mark.in_gate
+@pytest.mark.full_cases("release")
 @with_and_without(pytest.mark.sanitized, pytest.mark.threads)
 def test_a_node_is_killed_while_all_read(make, data, slow):
     cluster = make(4)
@@ -587,6 +592,7 @@ def test_addresses_that_are_told(make, data):
     assert cluster.peers(1)["bytes_in"] > 0
 
 
+@pytest.mark.in_gate
 def test_without_the_key_there_is_nothing(make, data, work):
     """Neither a byte nor a word: no certificate, one of another authority, and an older TLS."""
     cluster = make(2)
@@ -783,6 +789,7 @@ def test_several_sources(make, data):
     assert nodes[1].status()["cache"]["complete"] == sum(path.startswith("small/") for path in data.sums)
 
 
+@pytest.mark.full_cases("release")
 @with_and_without(pytest.mark.sanitized)
 def test_commands_for_all_nodes(make, data, slow):
     cluster = make(3)

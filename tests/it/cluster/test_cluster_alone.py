@@ -9,8 +9,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
+import pytest
 from support.cluster import Net, sh
 from support.zcache import HANG_S
+
+pytestmark = pytest.mark.waits
 
 WELL = "all nodes answer"
 

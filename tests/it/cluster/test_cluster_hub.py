@@ -9,6 +9,8 @@ from servers.hub import ANONYMOUS_LIMITS, Filled
 from support.data import MIB, make_bytes
 from support.loopback import Nodes
 
+pytestmark = pytest.mark.waits
+
 NAME = "org/model"
 SOURCE = "hf://" + NAME
 PIECE = 32 * MIB

@@ -14,7 +14,7 @@ from support.idle_clock import no_timer_of
 from support.loopback import Nodes
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.usefixtures("idle_clock")
+pytestmark = [pytest.mark.usefixtures("idle_clock"), pytest.mark.waits]
 
 
 def start_for_additions(zc, hub, count):

@@ -13,6 +13,8 @@ from support.cluster import Net, sh
 from support.loopback import Nodes, said
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.waits
+
 
 def make_key(path):
     with open(path, "w", encoding="ascii") as f:

@@ -13,7 +13,7 @@ from support.idle_clock import IDLE_CLOCK
 from support.loopback import Nodes
 from support.zcache import Mount, Zcache, wait_for
 
-pytestmark = pytest.mark.usefixtures("idle_clock")
+pytestmark = [pytest.mark.usefixtures("idle_clock"), pytest.mark.waits]
 
 FILES = {f"train/{label:02}/{i}": b"%d %d" % (label, i) for label in range(12) for i in range(2)}
 

@@ -10,7 +10,7 @@ from support.pins import MIB, DataSets, flush, pins, wait_for_pin
 from support.upgrade import upgrade
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.usefixtures("idle_clock")
+pytestmark = [pytest.mark.usefixtures("idle_clock"), pytest.mark.waits]
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from support.zcache import settle
 
 SIZE, CHUNK, WORKERS = 2000, 1 << 20, 4
 
-pytestmark = pytest.mark.usefixtures("idle_clock")
+pytestmark = [pytest.mark.usefixtures("idle_clock"), pytest.mark.waits, pytest.mark.spread]
 
 
 def data_set(files, folder, size=SIZE, root="data"):

@@ -13,6 +13,8 @@ from servers.oddstore import OddStore, Pattern
 from support.loopback import Nodes
 from support.paths import ROOT
 
+pytestmark = pytest.mark.waits
+
 
 @pytest.fixture
 def run_scenarios(zc, monkeypatch):

@@ -13,7 +13,7 @@ from support.idle_clock import IDLE_CLOCK
 from support.loopback import Nodes
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.in_default
+pytestmark = [pytest.mark.in_default, pytest.mark.waits]
 
 OWN = make_bytes(8 * MIB, 1)  # Large enough that hashing it takes longer than a lookup.
 NEW = b"from the other node"

@@ -17,6 +17,8 @@ from support.idle_clock import IDLE_CLOCK, IdleClock
 from support.loopback import Nodes
 from support.zcache import Mount, Zcache, wait_for
 
+pytestmark = pytest.mark.waits
+
 
 @pytest.fixture
 def make(zc: Zcache, work: str, idle_clock: IdleClock) -> Iterator[Callable[..., Cluster]]:

@@ -15,6 +15,8 @@ from support.gossip import (Cluster, alive, compound, dead, helper, ping, push_p
                             send_stream, suspect, with_crc)  # noqa: F401
 from support.idle_clock import IDLE_CLOCK, no_timer_of
 
+pytestmark = pytest.mark.waits
+
 KEY, WRONG_KEY, LABEL = bytes(range(32)), bytes(range(1, 33)), "zcache"
 GHOST = "ghost-0123456789ab"
 FAR = [1, 1 << 20, (1 << 20) + 1, (1 << 31) - 2, (1 << 31) - 1, 1 << 31, (1 << 32) - 1]

@@ -15,6 +15,8 @@ from servers.s3 import freeze, thaw
 from support.gossip import Cluster, helper  # noqa: F401
 from support.idle_clock import IDLE_CLOCK
 
+pytestmark = [pytest.mark.in_default, pytest.mark.waits]
+
 MARGIN = 1.0
 JOIN, LEAVE = 0.33 + MARGIN, 0.38 + MARGIN
 # Nobody is declared dead before the suspicion's time is over: mult * max(1, log10 n) * interval.

@@ -5,7 +5,10 @@ The names are in a file of hosts that only the node in question sees (a namespac
 import os
 import time
 
+import pytest
 from support.gossip import Cluster, Node, helper  # noqa: F401
+
+pytestmark = pytest.mark.waits
 
 SEES = 'mount --bind "$0" /etc/hosts && mount --bind "$1" /etc/nsswitch.conf && shift && exec "$@"'
 

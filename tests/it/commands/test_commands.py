@@ -24,6 +24,8 @@ from support.kubelet import K8S, Node
 from support.paths import ROOT
 from support.zcache import alive, mounts_below, wait_for
 
+pytestmark = pytest.mark.in_default
+
 FRAME = re.compile(r"(\d+) of (?:at least )?(\d+) files, ")
 
 

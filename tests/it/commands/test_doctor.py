@@ -12,9 +12,10 @@ import pytest
 from servers import aws, hdfs, s3
 from support.data import make_bytes
 from support.paths import faketime_library
+from support.tiers import on
 from support.zcache import DEFAULT_FREE_SPACE_RATIO
 
-pytestmark = pytest.mark.needs("fuse", "network")
+pytestmark = [pytest.mark.needs("fuse", "network"), pytest.mark.in_default]
 
 
 class Found:
@@ -84,7 +85,7 @@ def test_a_name_that_is_no_utf_8(doctor, work):
 
 
 @pytest.mark.sanitized
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 @pytest.mark.parametrize("tls", [False, True])
 def test_a_source_that_is_well(doctor, bucket, kind, tls):
     server, source = bucket(kind, tls)
@@ -331,7 +332,7 @@ def test_tls_asked_of_a_port_without(doctor, bucket):
     f.only_failure("TLS", "does not speak TLS", fix="http://")
 
 
-@pytest.mark.parametrize("kind", ["minio", "versitygw"])
+@pytest.mark.parametrize("kind", [on("minio"), "versitygw"])
 def test_plain_asked_of_a_port_with_tls(doctor, bucket, kind):
     server, source = bucket(kind, True)
     f = doctor(source, server=server, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.port}"})
@@ -402,7 +403,7 @@ def test_credentials_that_do_not_work(doctor, bucket):
     doctor(source, server=server, env=env).only_failure("container", str(port), fix="does not answer")
 
 
-@pytest.mark.parametrize("kind", ["minio", "versitygw"])
+@pytest.mark.parametrize("kind", [on("minio"), "versitygw"])
 def test_wrong_keys(doctor, bucket, kind):
     server, source = bucket(kind)
     f = doctor(source, server=server, env={"AWS_ACCESS_KEY_ID": "AKIANOTHERE"})
@@ -411,14 +412,14 @@ def test_wrong_keys(doctor, bucket, kind):
     f.only_failure("authentication", "secret", fix="copy both again")
 
 
-@pytest.mark.parametrize("kind", ["minio", "versitygw"])
+@pytest.mark.parametrize("kind", [on("minio"), "versitygw"])
 def test_private_bucket_without_keys(doctor, bucket, kind):
     server, source = bucket(kind)
     f = doctor(source, "--no-sign-request", server=server)
     f.only_failure("list", fix="leave --no-sign-request out")
 
 
-@pytest.mark.parametrize("kind", ["minio", "versitygw"])
+@pytest.mark.parametrize("kind", [on("minio"), "versitygw"])
 def test_missing_bucket(doctor, stores, kind):
     doctor("s3://no-such-bucket-here", server=stores.get(kind)).only_failure(
         "bucket", "no-such-bucket-here", fix="name")
@@ -576,6 +577,7 @@ def test_directory(doctor, tree, zc):
 # ------------------------------------------------------------ HDFS
 
 
+@pytest.mark.worker("hdfs-pair")
 @pytest.mark.slow
 class TestHdfs:
     @pytest.fixture(scope="class")

@@ -18,6 +18,8 @@ from support.loopback import said
 from support.paths import ROOT
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.waits
+
 # The signals that are expected to stop the daemon: shutdown requests, job control, SIGKILL, and signals for crashes.
 ENDS = {signal.SIGTERM, signal.SIGINT, signal.SIGKILL, signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU,
         signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGABRT, signal.SIGTRAP, signal.SIGSYS}

@@ -19,7 +19,7 @@ from servers.oddstore import OddStore
 from support.gateway import KEY, READER, READER_SECRET, SECRET, Gateway
 from support.idle_clock import no_timer_of
 
-pytestmark = pytest.mark.in_default
+pytestmark = [pytest.mark.in_default, pytest.mark.waits]
 
 MIB = 1 << 20
 AWKWARD = ["a-b", "a/x", "a/y/z", "a/y-z", "a0", "a.txt", "b c", "b+c", "b%2Fc", "b%c", "ü/ß", "日本/語", "z&<>\"'",

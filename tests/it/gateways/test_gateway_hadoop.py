@@ -14,6 +14,7 @@ from PIL import Image
 from servers import contract, hdfs, s3, s3a
 from support import webhdfs
 from support.gateway import KEY, SECRET, Gateway, gateway  # noqa: F401
+from support.tiers import on
 from support.users import AS_USER, USER, open_place  # noqa: F401
 from support.webhdfs import HdfsGateway
 
@@ -171,7 +172,7 @@ MODES = {  # tests of file modes, which S3 does not store
 }
 
 
-@pytest.fixture(params=["dir", "s3", "webhdfs"])
+@pytest.fixture(params=["dir", "s3", on("webhdfs")])
 def open_to_all(request, open_place, stores, new_bucket):  # noqa: F811
     """Returns (a gateway to an empty source whose root USER owns, the tests that are known to fail with it)."""
     options = ["--writable", "--allow-other", "--uid", str(USER), "--gid", str(USER)]

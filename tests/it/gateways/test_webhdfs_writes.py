@@ -12,6 +12,7 @@ import fsspec
 import pytest
 from servers.oddstore import OddStore
 from support.idle_clock import let_timers_run, no_timer_of
+from support.tiers import on
 from support.webhdfs import HdfsGateway, shell  # noqa: F401
 from support.zcache import wait_for
 
@@ -22,7 +23,7 @@ ACCESS = "org.apache.hadoop.security.AccessControlException"
 EXISTS = "org.apache.hadoop.fs.FileAlreadyExistsException"
 
 
-@pytest.fixture(params=["s3", "dir", pytest.param("webhdfs", marks=pytest.mark.full)])
+@pytest.fixture(params=["s3", "dir", on("webhdfs", pytest.mark.full)])
 def writable(request, zc, stores, new_bucket, work):
     if request.param == "s3":
         server = stores.get("versitygw")

@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 from servers import s3
 from support.gateway import Gateway
 from support.held_renames import LOCK, OldLocks, fails_with_eio
+from support.tiers import on
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -88,7 +89,7 @@ def below(top, files):
     return {f"{top}/{path}": data for path, data in files.items()}
 
 
-@pytest.fixture(params=["versitygw", "file", "minio", "seaweedfs", pytest.param("webhdfs", marks=pytest.mark.full)])
+@pytest.fixture(params=["versitygw", "file", on("minio"), on("seaweedfs"), on("webhdfs", pytest.mark.full)])
 def source(request, own_source):
     return own_source(request.param)
 
@@ -161,7 +162,7 @@ CRASHES = {
 }
 
 
-@pytest.fixture(params=["versitygw", "minio", "seaweedfs"])
+@pytest.fixture(params=["versitygw", on("minio"), on("seaweedfs")])
 def any_proxy(request, stores):
     """SeaweedFS does not keep the metadata of a directory marker."""
     server = stores.get(request.param)

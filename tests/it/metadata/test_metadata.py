@@ -11,6 +11,8 @@ import pytest
 from support.readers import next_names
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 
 @pytest.fixture
 def folder(work):

@@ -11,6 +11,7 @@ from servers.oddstore import Pattern
 from servers.writestore import GIB, WriteStore
 from support.data import MIB, make_bytes
 from support.sources import Source
+from support.tiers import on
 from support.upgrade import upgrade
 from support.zcache import wait_for
 
@@ -255,7 +256,7 @@ def test_touch_copies_a_large_file_in_the_store(zc, place, part, call):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("kind", ["ceph", "minio", "seaweedfs"])
+@pytest.mark.parametrize("kind", [on("ceph"), on("minio"), on("seaweedfs")])
 def test_touch_keeps_a_large_file_intact_in_other_stores(zc, work, kind):
     data, other = make_bytes(MIB + 1, 1) * 17, Source(kind, os.path.join(work, "store"), None)
     try:

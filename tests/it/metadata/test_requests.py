@@ -4,10 +4,13 @@ request is often the first symptom of a bug in the caching of names or versions.
 
 import os
 
+import pytest
 from servers import s3
 from support.conditions import prove_conditions
 from support.data import make_bytes
 from support.idle_clock import let_timers_run
+
+pytestmark = pytest.mark.waits
 
 MIB = 1 << 20
 FILES = {f"data/{i}": make_bytes(1000, i) for i in range(5)}

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from servers import s3
+from support.tiers import on
 from support.versions import DAY, Versions, stamp
 from support.zcache import Zcache
 
@@ -74,7 +75,7 @@ def test_the_newest_versions_of_a_real_bucket(zc: Zcache, work: str) -> None:
         assert sorted(os.listdir(m.join("d"))) == ["changed", "e f+%"]
 
 
-@pytest.mark.parametrize("kind", ["minio"])
+@pytest.mark.parametrize("kind", [on("minio")])
 def test_a_real_bucket_with_versions(zc: Zcache, stores: Any, new_bucket: Any, kind: str) -> None:
     server = stores.get(kind)
     bucket, client = new_bucket(server), server.client()

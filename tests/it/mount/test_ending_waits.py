@@ -20,6 +20,8 @@ from support.idle_clock import no_timer_of
 from support.outage import CALLS, LOGS, NEW, OLD, outage  # noqa: F401
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.waits
+
 CANCELLED = {"write", "writeback", "create", "mknod"}  # all other calls take effect although their caller is gone
 # name -> (the signals, the calls that they do not end)
 ENDINGS = {

@@ -9,9 +9,10 @@ import subprocess
 import pytest
 from servers import s3
 from support.paths import ROOT, faketime_library
+from support.tiers import on
 from support.zcache import mounts_below
 
-pytestmark = pytest.mark.sanitized
+pytestmark = [pytest.mark.sanitized, pytest.mark.in_default, pytest.mark.short, pytest.mark.spread]
 
 
 @pytest.fixture
@@ -190,12 +191,12 @@ def store_refuses(refused, stores, tree):
     return run
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 def test_wrong_access_key(store_refuses, kind):
     store_refuses(kind, AWS_ACCESS_KEY_ID="AKIANOTHERE", words=["access key|credentials"])
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 def test_wrong_secret_key(store_refuses, kind):
     store_refuses(kind, AWS_SECRET_ACCESS_KEY="not-the-secret", words=["secret|signature"])
 
@@ -204,17 +205,17 @@ def test_no_credentials_at_all(store_refuses):
     store_refuses("versitygw", AWS_ACCESS_KEY_ID=None, AWS_SECRET_ACCESS_KEY=None, words=["credentials"])
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 def test_no_sign_request_to_a_private_bucket(store_refuses, kind):
     store_refuses(kind, "--no-sign-request", words=["denied|refuse|access"])
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 def test_wrong_bucket(store_refuses, kind):
     store_refuses(kind, bucket="no-such-bucket-here", words=["no-such-bucket-here", "bucket"])
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 @pytest.mark.needs("fuse")
 def test_wrong_prefix(zc, stores, tree, kind):
     """An empty directory is what there is, and that is said, of each source; of a right one nothing is. An object is
@@ -234,7 +235,7 @@ def test_wrong_prefix(zc, stores, tree, kind):
     zc.fails("mount", "--cache-dir", cache, source + "/page", point, env=server.env(), words="/page is an object")
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 def test_wrong_region(stores, zc, tree, kind):
     """Either the server does not care, or the message names the region."""
     server = stores.get(kind)
@@ -300,7 +301,7 @@ def test_endpoint_that_never_answers(zc, work):
         assert "127.0.0.1" in r.stderr
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 @pytest.mark.parametrize("shift", ["+3h", "-3h"])
 def test_clock_skew(zc, stores, tree, kind, shift):
     """The daemon's clock is hours off: it goes by the server's, and the log says so."""
@@ -327,12 +328,12 @@ def test_expired_token_and_skew_by_their_codes(store_refuses, proxy, kind, words
 # ------------------------------------------------------------ TLS
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 def test_unknown_authority(store_refuses, kind):
     store_refuses(kind, tls=True, AWS_CA_BUNDLE=None, words=["certificate|TLS|SSL"])
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "minio"])
+@pytest.mark.parametrize("kind", ["versitygw", on("minio")])
 def test_wrong_authority(store_refuses, kind, work):
     other, _, _ = s3.make_authority(os.path.join(work, "other"))
     store_refuses(kind, tls=True, AWS_CA_BUNDLE=other, words=["certificate|TLS|SSL"])

@@ -17,7 +17,7 @@ from support.paths import helper_library
 from support.paths import cover
 from support.zcache import Mount, alive, mounts_below, wait_for
 
-pytestmark = pytest.mark.needs("fuse")
+pytestmark = [pytest.mark.needs("fuse"), pytest.mark.in_default, pytest.mark.short, pytest.mark.spread]
 
 
 @pytest.fixture

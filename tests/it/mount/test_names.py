@@ -10,6 +10,9 @@ import subprocess
 
 import pytest
 from support.sources import Source
+from support.tiers import on
+
+pytestmark = [pytest.mark.in_default, pytest.mark.short, pytest.mark.spread]
 
 CONTENT = ("<Contents><Key>{}</Key><LastModified>2026-01-01T00:00:00.000Z</LastModified>"
            "<ETag>&quot;0123456789abcdef0123456789abcdef&quot;</ETag><Size>3</Size>"
@@ -159,7 +162,7 @@ def touch(path):
         f.write(b"x")
 
 
-@pytest.mark.parametrize("kind", REFUSED)
+@pytest.mark.parametrize("kind", [on(kind) for kind in REFUSED])
 def test_impossible_names_are_refused_at_once(zc, base, request, kind):
     source = Source(kind, os.path.join(base, "names-" + kind), lambda: request.getfixturevalue("hdfs_cluster"))
     try:

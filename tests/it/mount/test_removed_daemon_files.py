@@ -18,6 +18,8 @@ from support.loopback import said
 from support.upgrade import upgrade
 from support.zcache import alive, mounts_below, wait_for
 
+pytestmark = pytest.mark.waits
+
 PLACE = "ZCACHE_RUN_DIR"
 
 

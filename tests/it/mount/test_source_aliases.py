@@ -7,6 +7,7 @@ import os
 
 import pytest
 from support.sources import Source
+from support.tiers import on
 from support.zcache import wait_for
 
 
@@ -47,7 +48,7 @@ VIEWS = ["whole/in ner", "twin/in ner", "part", "added/in ner"]
 
 
 @pytest.mark.sanitized
-@pytest.mark.parametrize("kind", ["versitygw", "file", pytest.param("webhdfs", marks=pytest.mark.full)])
+@pytest.mark.parametrize("kind", ["versitygw", "file", on("webhdfs", pytest.mark.full)])
 def test_every_path_sees_the_write(zc, work, request, kind):
     source = Source(kind, os.path.join(work, "store"), lambda: request.getfixturevalue("hdfs_cluster"))
     request.addfinalizer(source.stop)

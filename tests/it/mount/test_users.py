@@ -17,7 +17,7 @@ from support.machine import require
 from support.users import AS_USER, FILES, USER, open_place  # noqa: F401
 from support.zcache import Mount, alive, mounts_below, wait_for
 
-pytestmark = pytest.mark.needs("root")
+pytestmark = [pytest.mark.needs("root"), pytest.mark.in_default]
 HELPER = "/sbin/mount.zcache"
 
 

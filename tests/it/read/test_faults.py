@@ -16,6 +16,8 @@ from support.idle_clock import no_timer_of
 from support.stores import STORES
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.waits
+
 MIB = 1 << 20
 
 

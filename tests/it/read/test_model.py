@@ -10,6 +10,7 @@ import pytest
 from support.model import play
 from support.seeds import seeds_or
 from support.sources import Source
+from support.tiers import on
 from support.write_model import Twins, files_of
 from support.zcache import wait_for
 
@@ -66,7 +67,7 @@ OPTIONS = [(), ("--write-back",), ("--passthrough", "off"), ("--metadata-ttl", "
 SEEDS = range(8)
 
 
-@pytest.fixture(params=["file", "versitygw", "webhdfs"])
+@pytest.fixture(params=["file", "versitygw", on("webhdfs")])
 def place(request, base):
     made = Source(request.param, os.path.join(base, "changes-" + request.param),
                   lambda: request.getfixturevalue("hdfs_cluster"))

@@ -28,6 +28,7 @@ def copy_and_check(mount, folder, work):
         subprocess.run(["sha256sum", "--check", "--quiet", "--strict", sums], cwd=where, check=True)
 
 
+@pytest.mark.in_default
 @pytest.mark.sanitized
 def test_every_byte_from_any_store(zc, stores, any_server, tree, work):
     folder, sizes = tree

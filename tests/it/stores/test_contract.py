@@ -21,7 +21,10 @@ from support.data import MIB, SIZES, make_bytes
 from support.idle_clock import no_timer_of
 from support.model import play, read_mapping
 from support.sources import HIERARCHICAL, KINDS, Source
+from support.tiers import on
 from support.zcache import wait_for
+
+pytestmark = pytest.mark.in_default
 
 OVERWRITES = int(os.environ.get("CONTRACT_OVERWRITES") or 30)
 STEPS = int(os.environ.get("CONTRACT_STEPS") or 400)
@@ -31,6 +34,7 @@ ODD = ["a b%+&?#;", "100%", "+", "😀", "~{}[]|^`", "a;b=c", "*<>,@$"]
 SANITIZED = {"file", "versitygw", "webhdfs"}
 FULL = {"knox", "router", "two", "ceph"}  # much like HttpFS (twice), like the two kinds alone, and like versitygw
 FULL |= {"gcs", "azure", *HIERARCHICAL}  # the emulators are slow with large files
+WORKERS = {"webhdfs": "hdfs", "httpfs": "hdfs", "two": "hdfs", "router": "hdfs-router"}
 
 
 @pytest.fixture(scope="module")
@@ -49,8 +53,8 @@ def sources(base, request):
 
 
 def params(kinds):
-    return [pytest.param(k, marks=[pytest.mark.sanitized] * (k in SANITIZED) + [pytest.mark.full] * (k in FULL))
-            for k in kinds]
+    return [on(k, *[pytest.mark.sanitized] * (k in SANITIZED), *[pytest.mark.full] * (k in FULL),
+               pytest.mark.worker(WORKERS.get(k, "contract-" + k))) for k in kinds]
 
 
 @pytest.fixture(scope="module", params=params(KINDS))

@@ -20,6 +20,8 @@ from support.idle_clock import no_timer_of
 from support.paths import ROOT
 from support.zcache import alive, wait_for
 
+pytestmark = pytest.mark.waits
+
 WAYS = ["imds", "container", "container_token_file", "web_identity", "web_identity_profile", "assume_role",
         "assume_role_self", "assume_role_chain", "assume_role_environment", "assume_role_instance",
         "assume_role_container",

@@ -10,6 +10,8 @@ import pytest
 from servers import s3
 from support.credentials import epoch, issuer, setting, store  # noqa: F401
 
+pytestmark = [pytest.mark.short, pytest.mark.spread]
+
 
 @pytest.fixture
 def refused(setting):

@@ -146,6 +146,7 @@ class TestSimple:
         m = zc.mount(simple.url + "/snap/d/.snapshot/s1", server=simple)
         assert {name: m.read(name) for name in os.listdir(m)} == old
 
+    @pytest.mark.in_gate
     def test_a_large_directory_comes_in_pages(self, zc, simple):
         # Hadoop's order has what is no ASCII first, so that a page begins with it and goes on with the rest.
         names = [f"d{i:06d}" for i in range(ENTRIES // 2)] + [f"é{i:06d}" for i in range(ENTRIES // 2)]
@@ -160,6 +161,7 @@ class TestSimple:
         with pytest.raises(FileNotFoundError):
             os.stat(m.join("d"))
 
+    @pytest.mark.in_gate
     @pytest.mark.sanitized
     def test_a_file_of_many_blocks(self, zc, simple):
         files = {"blocks": make_bytes(9 * MIB + 5, "blocks"), "large": make_bytes(40 * MIB, "large")}
@@ -281,6 +283,7 @@ class TestSimple:
         # Without the limit it is the 15 seconds that one NameNode may be silent.
         assert 2 <= took
 
+    @pytest.mark.in_gate
     def test_append_and_truncate_are_seen(self, zc, simple):
         one = make_bytes(5 * MIB, "one")
         simple.put("/grow/f", one)
@@ -516,6 +519,7 @@ class TestSimple:
         assert len(os.listdir(m.join("dirs"))) == 2100
 
 
+@pytest.mark.worker("hdfs-pair")
 @pytest.mark.full
 class TestOlder:
     """A short look at another release."""

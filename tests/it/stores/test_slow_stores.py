@@ -19,7 +19,7 @@ from support.idle_clock import IDLE_CLOCK
 from support.loopback import Nodes
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spread]
 
 FOREVER = 1e6
 BACKGROUND = 48  # requests, with the option below

@@ -10,6 +10,7 @@ from servers.s3 import Server
 from support.doctor import WRITABLE, thorough
 from support.mounted_checks import MountedChecks
 from support.race_checks import drop_kept
+from support.tiers import on
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(1500)]
 
@@ -52,7 +53,7 @@ def new_versioned_bucket(server, new_bucket):
     return bucket
 
 
-@pytest.mark.parametrize("setup", PROBLEMS)
+@pytest.mark.parametrize("setup", [on(setup.partition("-")[0], value=setup) for setup in PROBLEMS])
 def test_the_command_and_mounts_agree_on_an_s3_server(zc, stores, new_bucket, setup):
     kind, _, versioned = setup.partition("-")
     server = stores.get(setup if kind == "versitygw" else kind)

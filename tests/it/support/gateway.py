@@ -11,6 +11,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.config import Config
 from botocore.credentials import Credentials
 from servers import s3
+from support.tiers import on
 
 KEY, SECRET = "gatekey", "gatesecret"
 READER, READER_SECRET = "reader", "readersecret"
@@ -49,7 +50,7 @@ class Gateway:
         return self.mount.status()["gate"]
 
 
-@pytest.fixture(params=["versitygw", "file", pytest.param("webhdfs", marks=pytest.mark.full)])
+@pytest.fixture(params=["versitygw", "file", on("webhdfs", pytest.mark.full)])
 def gateway(request, zc, own_source):
     """Returns (gateway, its source)."""
     place = own_source(request.param).place()

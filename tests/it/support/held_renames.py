@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from servers import clouds
 from servers.cloud_rules import rules_for
+from support.tiers import on
 from support.zcache import HANG_S, wait_for
 
 LOCK = ".zcache-rename"
@@ -191,7 +192,7 @@ def fails_with_eio():
 
 def stores_of(*kinds):
     """Runs a test on versitygw, and in the nightly tier on these kinds of HeldBucket."""
-    cases = [pytest.param(kind, marks=pytest.mark.nightly) for kind in kinds]
+    cases = [on(kind, pytest.mark.nightly) for kind in kinds]
     return pytest.mark.parametrize("held", ["versitygw", *cases], indirect=True)
 
 

@@ -6,8 +6,9 @@ import os
 import signal
 
 from servers.s3_servers import ALL_S3_SERVERS
+from support.tiers import on
 
-STORES = ["versitygw", "minio"]
+STORES = ["versitygw", on("minio")]
 TOKEN_LIFE = 6
 
 

@@ -19,7 +19,7 @@ from support.gateway import Gateway
 from support.handover import Program
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.in_default
+pytestmark = [pytest.mark.in_default, pytest.mark.waits]
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from support.kubelet import Node
 from support.loopback import Nodes
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.sanitized
+pytestmark = [pytest.mark.sanitized, pytest.mark.worker("clouds")]
 LOGINS = [*(("gcs", name) for name in ("service_account", "gcloud", "federation", "federation_by_url", "impersonated",
                                        "google_vm")),
           *(("azure", name) for name in ("client_secret", "certificate", "aks", "azure_vm", "app_service", "azure_ml",

@@ -15,6 +15,8 @@ from support.guides import SAMPLE, Guide, run_commands
 from support.kubelet import Node
 from support.race_checks import drop_kept
 
+pytestmark = pytest.mark.worker("clouds")
+
 
 @pytest.fixture
 def guide(cloud, identity):

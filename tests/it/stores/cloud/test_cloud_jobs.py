@@ -21,6 +21,8 @@ from support.paths import python_of
 from support.upgrade import upgrade
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.worker("clouds")
+
 SAVE = """
 import os, sys, torch
 state, path = {"weights": torch.arange(5_000_000)}, sys.argv[1] + "/last.pt"

@@ -12,7 +12,7 @@ from servers.clouds import Listener, Sdk
 from support.cloud_logins import identity_mock, login_setups, on_azure, on_gcs, require_tokens  # noqa: F401
 from support.clouds import FILES
 
-pytestmark = pytest.mark.needs("network")
+pytestmark = [pytest.mark.needs("network"), pytest.mark.worker("clouds")]
 
 
 class Metadata(contextlib.ExitStack):

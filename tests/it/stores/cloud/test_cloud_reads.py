@@ -19,7 +19,7 @@ from support.data import MIB, make_bytes
 from support.idle_clock import no_timer_of
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.sanitized
+pytestmark = [pytest.mark.sanitized, pytest.mark.worker("clouds")]
 on_azure = pytest.mark.parametrize("cloud", ["azure"], indirect=True)
 on_gcs = pytest.mark.parametrize("cloud", ["gcs"], indirect=True)
 UNCACHED = ("--metadata-ttl", "minimal")  # each name is looked up by itself

@@ -19,7 +19,7 @@ from support.gateway import Gateway
 from support.race_checks import drop_kept
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.sanitized
+pytestmark = [pytest.mark.sanitized, pytest.mark.worker("clouds")]
 LARGE = make_bytes(17 * MIB, 1)  # two parts
 ZIPPED = gzip.compress(b"sample\n" * 100)
 

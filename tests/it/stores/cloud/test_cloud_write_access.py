@@ -13,7 +13,7 @@ from support.clouds import errno_of, strict_cloud  # noqa: F401
 from support.doctor import WRITABLE, thorough
 from support.fragments import wait_for_running_uploads
 
-pytestmark = pytest.mark.sanitized
+pytestmark = [pytest.mark.sanitized, pytest.mark.worker("clouds")]
 
 
 def test_a_source_does_not_inherit_writable(zc, work, strict):

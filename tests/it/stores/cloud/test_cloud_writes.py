@@ -18,7 +18,7 @@ from support.data import MIB, make_bytes
 from support.fragments import drop_fragments
 from support.zcache import wait_for
 
-pytestmark = pytest.mark.sanitized
+pytestmark = [pytest.mark.sanitized, pytest.mark.worker("clouds")]
 LARGE = make_bytes(17 * MIB, 1)  # two parts
 SIZES = pytest.mark.parametrize("data", [b"small", LARGE], ids=["small", "large"])
 

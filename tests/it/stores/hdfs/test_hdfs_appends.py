@@ -16,6 +16,7 @@ import pytest
 from servers import knox
 from support.data import MIB, make_bytes
 from support.fragments import drop_fragments
+from support.tiers import on
 from support.zcache import wait_for
 
 
@@ -84,7 +85,7 @@ def add(path: str, data: bytes) -> None:
         f.write(data)
 
 
-@pytest.mark.parametrize("server", ["namenode", "httpfs"])
+@pytest.mark.parametrize("server", ["namenode", on("httpfs")])
 def test_an_append_uploads_only_the_new_bytes(zc, hdfs_cluster, folder, server):
     port = hdfs_cluster.http if server == "namenode" else hdfs_cluster.gateway()
     data = make_bytes(8 * MIB + 5, 1)

@@ -12,12 +12,15 @@ import pytest
 from servers import hdfs, s3a
 from support.data import MIB, make_bytes
 from support.fragments import wait_for_running_uploads
+from support.tiers import on
 from support.zcache import wait_for
+
+pytestmark = pytest.mark.worker("hdfs")
 
 Change = Callable[..., list[str]]
 
 
-@pytest.fixture(params=["namenode", "httpfs"])
+@pytest.fixture(params=["namenode", on("httpfs")])
 def change(request, zc, hdfs_cluster) -> Change:
     """Provides change(COMMAND, PATH, ...), which runs store_write and returns the words of its output."""
     program = os.path.join(os.path.dirname(os.path.abspath(zc.binary)), "tests", "helpers", "store_write")

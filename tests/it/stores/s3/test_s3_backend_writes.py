@@ -8,9 +8,10 @@ import subprocess
 import pytest
 from servers.s3_servers import S3_SERVERS
 from support.data import MIB, make_bytes
+from support.tiers import on
 
 
-@pytest.fixture(ids="-".join, params=[pytest.param((kind, scheme), marks=[pytest.mark.full] if kind == "ceph" else [])
+@pytest.fixture(ids="-".join, params=[on(kind, *[pytest.mark.full] * (kind == "ceph"), value=(kind, scheme))
                                       for kind in S3_SERVERS for scheme in ("http", "https")])
 def any_server(request, stores):
     """Every real S3 server in turn, with and without TLS."""

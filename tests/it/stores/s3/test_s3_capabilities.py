@@ -421,6 +421,7 @@ def test_doctor_reports_capabilities_and_leaves_nothing(zc, make, expected):
         assert all(key.startswith("p/.zcache-doctor-") for _, key, _ in store.writes)
 
 
+@pytest.mark.worker("ceph")
 def test_doctor_reports_the_deviations_of_ceph(zc, stores, new_bucket):
     server = stores.get("ceph")
     bucket = new_bucket(server, {"a": b"a"})

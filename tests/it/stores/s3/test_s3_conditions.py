@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from servers.writestore import Refusal, WriteStore
 from support.conditions import CHECKS_BEFORE_TRIAL, prove_conditions
+from support.tiers import on
 from support.zcache import wait_for
 
 WRITES = {"put", "complete", "delete"}
@@ -158,7 +159,7 @@ def create_in_background(zc, store, bucket="bucket"):
     return m, files, m.requests()["heads"] - heads
 
 
-@pytest.mark.parametrize("server_name", ["versitygw", "minio"])
+@pytest.mark.parametrize("server_name", ["versitygw", on("minio")])
 def test_a_mount_that_only_creates_files_stops_sending_heads(zc, stores, new_bucket, server_name):
     server = stores.get(server_name)
     bucket, client = new_bucket(server, {}), server.client()

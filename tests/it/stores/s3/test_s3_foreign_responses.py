@@ -13,6 +13,7 @@ from servers.filterproxy import FilterProxy, Rejection
 from servers.foreign import FOREIGN
 from support.credentials import Setting
 from support.gateway import KEY, SECRET, Gateway
+from support.tiers import on
 from support.zcache import wait_for
 
 
@@ -28,7 +29,8 @@ def contents(front, bucket):
             if p.is_file() and ".sgwtmp" not in p.parts}
 
 
-@pytest.mark.parametrize("kind", ["gateway", pytest.param("ceph", marks=pytest.mark.full), "minio", "seaweedfs"])
+@pytest.mark.parametrize("kind", ["gateway", pytest.param("ceph", marks=pytest.mark.full),
+                                  on("minio"), on("seaweedfs")])
 def test_no_response_of_a_store_is_foreign(zc, stores, new_bucket, kind):
     """The gateway's own source covers versitygw."""
     server = stores.get("versitygw" if kind == "gateway" else kind)

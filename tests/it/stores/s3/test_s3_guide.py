@@ -9,11 +9,13 @@ import boto3
 import pytest
 from servers import aws, s3
 from support.guides import SAMPLE, Guide, run_commands
+from support.tiers import on
 from support.zcache import wait_for
 
 READ, WRITE = Guide("s3").blocks("policy")
 BUCKET = "my-bucket"
-on_both_servers = pytest.mark.parametrize("store", [aws.Accounts, s3.Minio], ids=["versitygw", "minio"], indirect=True)
+on_both_servers = pytest.mark.parametrize("store", [aws.Accounts, on("minio", value=s3.Minio)],
+                                          ids=["versitygw", "minio"], indirect=True)
 
 
 @pytest.fixture

@@ -12,9 +12,12 @@ from servers.s3 import Server
 from servers.seaweedfs import SeaweedFS
 from support.data import MIB, files_below, make_bytes
 from support.doctor import deviations, doctor
+from support.tiers import on
 from support.zcache import wait_for
 
-SERVERS = ["ceph", "minio", "seaweedfs"]
+pytestmark = pytest.mark.worker("ceph")
+
+SERVERS = ["ceph", on("minio"), on("seaweedfs")]
 SIZES = {"empty": 0, "single-request": 100_000, "multipart": 17 * MIB}
 ODD_NAMES = ["a b", "a+b", "100%", "%2F", "%2f%20", "what?", "q?versionId=1", "#hash", "a&b=c;d", "quote\"'", "<xml>",
              "tab\tnewline\n", "日本語 ü", "~*(!)", "trailing.", " leading"]
@@ -206,7 +209,7 @@ def test_doctor_reports_exactly_the_documented_limits(zc, stores, new_bucket, ki
     assert deviations(steps) == LIMITS[kind]
 
 
-@pytest.mark.parametrize("bucket", ["seaweedfs"], indirect=True)
+@pytest.mark.parametrize("bucket", [on("seaweedfs")], indirect=True)
 def test_a_file_survives_the_cleanup_of_its_name(bucket):
     """The control bucket lacks the documented setting, so its emptied directory shows when the cleanup has run."""
     control = Bucket(bucket.zc, bucket.server, bucket.name + "-control")

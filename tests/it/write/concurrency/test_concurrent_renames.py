@@ -17,6 +17,7 @@ from support.data import MIB, make_bytes
 from support.moved_files import MOVES
 from support.readers import MapReader, Reader
 from support.sources import Source
+from support.tiers import on
 from support.zcache import wait_for
 
 SIZE = 6 * MIB
@@ -56,7 +57,8 @@ def read_during_renames(top, steps, data):
     return wrong
 
 
-@pytest.mark.parametrize("kind, sent", [("versitygw", "whole"), ("versitygw", "in parts"), ("minio", "in parts")])
+@pytest.mark.parametrize("kind, sent", [("versitygw", "whole"), ("versitygw", "in parts"),
+                                        pytest.param("minio", "in parts", marks=pytest.mark.full)])
 def test_readers_of_uncached_data_get_the_right_bytes_during_a_rename(zc, stores, new_bucket, kind, sent):
     """Readers of uncached data are not disturbed by a rename. The proxy delays each DELETE response by a second, so the
     old key is gone before the mount knows it. The copy of a multipart object may also have a different ETag."""
@@ -95,7 +97,7 @@ SOURCES = [("file", ""), ("versitygw", ""), ("versitygw", "--write-back")]
 
 
 @pytest.fixture(scope="module", ids="".join, params=[
-    *SOURCES, pytest.param(("webhdfs", ""), marks=pytest.mark.full)])
+    *SOURCES, on("webhdfs", pytest.mark.full, value=("webhdfs", ""))])
 def source(request, base):
     kind, option = request.param
     made = Source(kind, os.path.join(base, f"moves-{kind}{option}"), lambda: request.getfixturevalue("hdfs_cluster"))

@@ -17,6 +17,7 @@ from support.held_renames import (CLOUDS, FILES, HOUR, LOCK, below, held_bucket,
                                   read_tree, stores_of)
 from support.loopback import Nodes
 from support.releases import RELEASE_0_10, release_binary
+from support.tiers import on
 from support.zcache import Zcache, wait_for
 
 ALL_STORES = stores_of("proof", "minio", "seaweedfs", *CLOUDS)
@@ -124,7 +125,7 @@ def test_a_rename_of_the_unfinished_directory_moves_all_its_files(held, old, ins
 
 
 @NIGHTLY
-@pytest.mark.parametrize("held", ["proof", "seaweedfs"], indirect=True)
+@pytest.mark.parametrize("held", ["proof", on("seaweedfs")], indirect=True)
 def test_a_lock_that_stays_until_the_old_keys_are_gone_is_never_listed(held):
     reader = held.mount()
     renamer = held.mount("--writable")

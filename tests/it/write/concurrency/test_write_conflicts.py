@@ -14,8 +14,11 @@ from servers.filterproxy import FilterProxy, Rejection
 from support.data import write_file
 from support.readers import LIBC
 from support.sources import Source
+from support.tiers import on
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import wait_for
+
+pytestmark = pytest.mark.spread
 
 AT_FDCWD, RENAME_NOREPLACE = -100, 1
 
@@ -92,7 +95,7 @@ def test_a_directory_rename_keeps_concurrent_remote_writes(zc, stores, new_bucke
                      "done/f00": b"NEW RESULT", "done/new": b"NEW RESULT"}
 
 
-@pytest.mark.parametrize("kind", ["file", "versitygw", pytest.param("webhdfs", marks=pytest.mark.full)])
+@pytest.mark.parametrize("kind", ["file", "versitygw", on("webhdfs", pytest.mark.full)])
 def test_a_background_upload_replaces_nothing_newer(zc, work, request, kind):
     """A deferred upload does not overwrite a newer file from another machine. The test uses temporary names, whose
     uploads are deferred by ten seconds, much like those of --write-back."""

@@ -13,7 +13,10 @@ import pytest
 from support.conditions import prove_conditions
 from support.data import make_bytes
 from support.idle_clock import no_timer_of
+from support.tiers import on
 from support.zcache import settle_proxy, wait_for
+
+pytestmark = pytest.mark.spread
 
 MIB = 1 << 20
 
@@ -159,7 +162,7 @@ def test_a_full_store_gives_enospc_and_the_file_stays_staged(zc, work):
         subprocess.run(["umount", "-l", folder], check=True)
 
 
-@pytest.mark.parametrize("own_server", ["minio"], indirect=True)
+@pytest.mark.parametrize("own_server", [on("minio")], indirect=True)
 def test_a_rename_succeeds_if_the_store_keeps_the_old_marker(zc, own_server):
     """A directory rename succeeds even if the store does not delete the old directory marker, as MinIO with Object Lock
     and a default retention period does not."""

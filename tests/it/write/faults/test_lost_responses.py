@@ -18,6 +18,8 @@ from support.filtered_bucket import Bucket
 from support.idle_clock import no_timer_of
 from support.zcache import settle_proxy, wait_for
 
+pytestmark = [pytest.mark.waits, pytest.mark.spread]
+
 
 def later(seconds, what):
     t = threading.Timer(seconds, what)

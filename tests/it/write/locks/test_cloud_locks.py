@@ -13,7 +13,7 @@ from support.clouds import strict_cloud  # noqa: F401
 from support.global_locks import COUNTER, STYLES, count_together
 
 # The gate does not start the emulators.
-pytestmark = pytest.mark.nightly
+pytestmark = [pytest.mark.nightly, pytest.mark.worker("clouds")]
 
 
 @pytest.mark.parametrize("style", STYLES)

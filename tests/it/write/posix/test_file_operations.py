@@ -13,12 +13,14 @@ import pytest
 from support.data import MIB, make_bytes
 from support.seeds import seed_or
 from support.sources import HIERARCHICAL, ON_CLOUDS, Source
+from support.tiers import on
 from support.zcache import wait_for
 
-pytestmark = [pytest.mark.pidns("full"), pytest.mark.in_default]
+pytestmark = [pytest.mark.pidns("full"), pytest.mark.in_default, pytest.mark.waits]
 
-KINDS = ["file", "versitygw", pytest.param("ceph", marks=pytest.mark.full), "minio", "seaweedfs", "webhdfs",
-         "httpfs", *ON_CLOUDS, *(pytest.param(kind, marks=pytest.mark.full) for kind in HIERARCHICAL)]
+KINDS = ["file", "versitygw", pytest.param("ceph", marks=pytest.mark.full), on("minio"), on("seaweedfs"),
+         on("webhdfs"), on("httpfs"), *ON_CLOUDS,
+         *(pytest.param(kind, marks=pytest.mark.full) for kind in HIERARCHICAL)]
 SEED = seed_or(17)
 STEPS = int(os.environ.get("WRITE_STEPS") or 300)
 

@@ -13,6 +13,7 @@ from servers import s3
 from support.data import MIB, make_bytes
 from support.gateway import Gateway
 from support.readers import MapReader, Reader
+from support.tiers import on
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -99,7 +100,7 @@ READERS = {"read": (Reader, "main/inner"), "mmap": (MapReader, "main/inner"), "t
            "prefix": (Reader, "inner")}
 
 
-@pytest.fixture(params=["versitygw", "file", "minio", pytest.param("webhdfs", marks=pytest.mark.full)])
+@pytest.fixture(params=["versitygw", "file", on("minio"), on("webhdfs", pytest.mark.full)])
 def source(request, own_source):
     return own_source(request.param)
 

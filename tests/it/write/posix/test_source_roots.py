@@ -13,6 +13,7 @@ import sys
 import pytest
 from support.layouts import LAYOUTS, gate_runs, layout_fixture  # noqa: F401
 from support.sources import Source
+from support.tiers import on
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -21,7 +22,7 @@ REMEDY = "mount an overlay above the source"
 
 
 @pytest.fixture(scope="module", params=[
-    "versitygw", pytest.param("file", marks=pytest.mark.nightly), pytest.param("webhdfs", marks=pytest.mark.full)])
+    "versitygw", pytest.param("file", marks=pytest.mark.nightly), on("webhdfs", pytest.mark.full)])
 def source(request, base):
     made = Source(request.param, os.path.join(base, "layouts-" + request.param),
                   lambda: request.getfixturevalue("hdfs_cluster"))

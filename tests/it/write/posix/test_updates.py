@@ -20,6 +20,7 @@ import pytest
 from support.clouds import errno_of
 from support.data import MIB, make_bytes
 from support.sources import ON_CLOUDS, Source
+from support.tiers import on
 from support.zcache import settle, wait_for
 
 CACHE = 60 * MIB  # so that the smallest file needs a multipart upload
@@ -90,7 +91,7 @@ def drop_staged(mount):
         mount.zc.ok("staged", "drop", mount, file["id"])
 
 
-@pytest.fixture(scope="module", params=["file", pytest.param("versitygw", marks=pytest.mark.nightly), "webhdfs",
+@pytest.fixture(scope="module", params=["file", pytest.param("versitygw", marks=pytest.mark.nightly), on("webhdfs"),
                                         *ON_CLOUDS])
 def source(request, base):
     made = Source(request.param, os.path.join(base, "updates-" + request.param),

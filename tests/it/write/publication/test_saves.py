@@ -18,7 +18,7 @@ from support.fragments import drop_fragments, quarantined_files
 from support.sources import Source
 from support.zcache import wait_for
 
-pytestmark = [pytest.mark.pidns("full"), pytest.mark.in_default]
+pytestmark = [pytest.mark.pidns("full"), pytest.mark.in_default, pytest.mark.waits]
 
 GOOD, HALF = b"the good checkpoint", b"half of a save that was killed"
 

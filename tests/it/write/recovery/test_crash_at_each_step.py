@@ -15,6 +15,7 @@ from support.data import make_bytes
 from support.fragments import quarantined_files
 from support.seeds import seed_or
 from support.sources import ON_CLOUDS, Source
+from support.tiers import on
 from support.zcache import alive, wait_for
 
 pytestmark = pytest.mark.pidns("full")
@@ -136,7 +137,7 @@ LOG = "events.out.tfevents.1"  # TensorBoard logs, like temporary names, are upl
 OTHERS = [f"f{i}" for i in range(5)]
 
 
-@pytest.fixture(scope="module", params=["file", "versitygw", "webhdfs", *ON_CLOUDS])
+@pytest.fixture(scope="module", params=["file", "versitygw", on("webhdfs"), *ON_CLOUDS])
 def any_source(request, base):
     made = Source(request.param, os.path.join(base, "records-" + request.param),
                   lambda: request.getfixturevalue("hdfs_cluster"))

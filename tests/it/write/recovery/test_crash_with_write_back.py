@@ -17,6 +17,7 @@ from support.data import make_bytes
 from support.seeds import seed_or
 from support.sources import ON_CLOUDS, Source
 from support.stores import servers_are_idle
+from support.tiers import on
 from support.zcache import alive, wait_for
 
 ROUNDS = int(os.environ.get("WRITE_BACK_KILLS") or 5)
@@ -24,7 +25,7 @@ SEED = seed_or(1)
 NAMES = ["a", "b", "c"]
 
 
-@pytest.fixture(scope="module", params=["file", "versitygw", "webhdfs", *ON_CLOUDS])
+@pytest.fixture(scope="module", params=["file", "versitygw", on("webhdfs"), *ON_CLOUDS])
 def source(request, base):
     made = Source(request.param, os.path.join(base, "recovery-" + request.param),
                   lambda: request.getfixturevalue("hdfs_cluster"))

@@ -16,6 +16,7 @@ import pytest
 from support.paths import ROOT
 from support.releases import PREVIOUS, release_binary
 from support.sources import FileStore, HdfsStore, S3Store
+from support.tiers import on
 from support.users import AS_USER, USER, open_place  # noqa: F401
 from support.zcache import HANG_S, Failed, alive, wait_for
 
@@ -353,7 +354,7 @@ def test_the_upload_needs_an_instance_without_a_writer(job):
     assert job.stored() == {"final.pt": DATA} and os.listdir(job.cache) == [os.path.basename(kept)]
 
 
-@pytest.fixture(params=["file", "versitygw", "webhdfs"])
+@pytest.fixture(params=["file", "versitygw", on("webhdfs")])
 def store(request, work):
     if request.param == "webhdfs":
         return HdfsStore(request.getfixturevalue("hdfs_cluster"), "/" + os.path.basename(work))

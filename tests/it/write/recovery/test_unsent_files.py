@@ -16,6 +16,8 @@ from support.data import make_bytes, write_file
 from support.idle_clock import let_timers_run
 from support.zcache import alive, wait_for
 
+pytestmark = pytest.mark.waits
+
 
 def staged(zc, mount):
     """Returns {path: id} of the mount's staged files, and checks that the text listing shows each path and its
