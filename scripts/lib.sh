@@ -104,17 +104,21 @@ configure() {
     meson setup "${mode[@]}" "$dir" "$root" -Dc_std=gnu23,none "$@" && echo "$toolchain" >"$dir/toolchain"
 }
 
+# conda_forge PREFIX PACKAGE PROGRAM: installs a package from conda-forge, because the program is not in PATH.
+conda_forge() {
+    local conda
+    conda=$(command -v micromamba || command -v conda) ||
+        die "$3 is missing: put it in PATH, or micromamba or conda, which can install it"
+    say "installing $2 from conda-forge"
+    "$conda" create --quiet --yes --prefix "$1" --override-channels --channel conda-forge "$2" >&2 ||
+        die "${conda##*/} could not install $2: put $3 in PATH"
+}
+
 # find_python VERSION: prints the path of that Python. If it is not in PATH, it is installed from conda-forge.
 find_python() {
     local prefix=$cache/python-$1
     "python$1" -c 'import os, sys; print(os.path.realpath(sys.executable))' 2>/dev/null && return
-    if [ ! -x "$prefix/bin/python$1" ]; then
-        command -v micromamba >/dev/null ||
-            die "Python $1 is missing: put python$1 in PATH, or micromamba, which can install it"
-        say "installing Python $1"
-        micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "python=$1" >&2 ||
-            die "micromamba could not install Python $1: put python$1 in PATH"
-    fi
+    [ -x "$prefix/bin/python$1" ] || conda_forge "$prefix" "python=$1" "python$1"
     echo "$prefix/bin/python$1"
 }
 
