@@ -122,10 +122,10 @@ find_python() {
     echo "$prefix/bin/python$1"
 }
 
-# install_python [--for VERSION|debian] NAME PACKAGE==VERSION...: puts packages that Debian does not have into a virtual
-# environment, $cache/NAME. By default, its Python is that of .python-version.
+# install_python [--for VERSION] NAME PACKAGE==VERSION...: makes the virtual environment $cache/NAME, unless it has these
+# packages already. By default, its Python is that of .python-version.
 install_python() {
-    local version folder python=/usr/bin/python3
+    local version folder python
     version=$(<"$root/.python-version")
     if [ "$1" = --for ]; then
         version=$2
@@ -133,11 +133,17 @@ install_python() {
     fi
     folder=$cache/$1
     shift
-    [ "$(cat "$folder/installed" 2>/dev/null)" != "$version $*" ] || [ ! -x "$folder/bin/python" ] || return 0
-    [ "$version" = debian ] || python=$(find_python "$version") || exit
-    say "installing $*"
+    if [[ -x $folder/bin/python && -e $folder/installed ]]; then
+        grep -qvxFf "$folder/installed" <(printf '%s\n' "$version" "$@") || return 0
+    fi
+    python=$(find_python "$version") || exit
     "$python" -m venv --clear "$folder"
-    # httpcore2 2.19 cannot connect if a timeout, such as HF_HUB_ETAG_TIMEOUT, is longer than 24 days.
-    "$folder/bin/pip" install --quiet --disable-pip-version-check --constraint <(echo 'httpcore2<2.19') "$@"
-    echo "$version $*" >"$folder/installed"
+    if [ $# -gt 0 ]; then
+        say "installing $*"
+        # Tests import few of a large package's modules, so bytecode is left to the first import.
+        # httpcore2 2.19 cannot connect if a timeout, such as HF_HUB_ETAG_TIMEOUT, is longer than 24 days.
+        "$folder/bin/pip" install --quiet --disable-pip-version-check --no-compile \
+            --constraint <(echo 'httpcore2<2.19') "$@"
+    fi
+    printf '%s\n' "$version" "$@" >"$folder/installed"
 }

@@ -4,6 +4,7 @@
 The ranks form a process group, read one shuffled epoch with DistributedSampler and DataLoader, and all-reduce after
 each batch. The output is the seconds of the epoch, and the sum of the samples' checksums."""
 
+import multiprocessing
 import os
 import pathlib
 import sys
@@ -55,6 +56,7 @@ def run_rank(rank: int, places: list[str], meeting: str) -> None:
 
 
 if __name__ == "__main__":
+    multiprocessing.set_start_method("fork")  # so that no epoch includes the start of a fork server
     warnings.filterwarnings("ignore", "This DataLoader will create")
     os.environ["GLOO_SOCKET_IFNAME"] = "lo"
     torch.set_num_threads(1)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """programs.py files DIR --epochs N     open(path, "rb").read() of each file below DIR, in random order
    programs.py batches DIR --epochs N   a new np.memmap of DIR/records.bin for each batch of 64 records

@@ -5,6 +5,7 @@
     read NAME MIB DIRECTORY    prints the seconds of an epoch"""
 
 import functools
+import multiprocessing
 import os
 import pathlib
 import random
@@ -95,4 +96,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    multiprocessing.set_start_method("fork")  # so that no epoch includes the start of a fork server
     main()

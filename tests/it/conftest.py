@@ -208,7 +208,7 @@ def images():
         if not os.path.exists(place):
             incomplete = place + ".new"
             shutil.rmtree(incomplete, ignore_errors=True)
-            subprocess.run(["/usr/bin/python3", "-W", "ignore", generator, incomplete + "/images", *arguments],
+            subprocess.run([sys.executable, "-W", "ignore", generator, incomplete + "/images", *arguments],
                            check=True, stdout=subprocess.DEVNULL)
             os.rename(incomplete, place)
     return place + "/images", place + "/images.manifest.tsv"

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """epoch_torch.py DIR [--workers 4] [--batch 64] [--mode raw|decode|torchio] [--epochs 1] [--limit N]
                      [--manifest FILE] [--seed 0] [--pause]

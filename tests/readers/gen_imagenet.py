@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """gen_imagenet.py OUT N [--classes 1000] [--mean-kb 110] [--seed 1] [--manifest FILE]
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """load.py WAY FILE [--cat]: reads a whole file with the access pattern of a model loader, and prints {"seconds", "sum"}
 as JSON.

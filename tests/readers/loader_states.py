@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Records states of torchdata's StatefulDataLoader around follow(), and resumes from recorded states.
 
@@ -12,6 +12,7 @@ import base64
 import itertools
 import json
 import lzma
+import multiprocessing
 import sys
 
 import torch
@@ -97,5 +98,6 @@ def resume(file):
 
 
 if __name__ == "__main__":
+    multiprocessing.set_start_method("fork")  # a fork server would import PyTorch again
     {"record": record, "resume": resume}[sys.argv[1]](sys.argv[2])
     print("ended")

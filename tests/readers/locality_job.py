@@ -8,6 +8,7 @@ import glob
 import io
 import itertools
 import json
+import multiprocessing
 import os
 import socket
 import sys
@@ -168,4 +169,5 @@ def main():
 
 
 if __name__ == "__main__":
+    multiprocessing.set_start_method("fork")  # a fork server would import PyTorch again
     main()

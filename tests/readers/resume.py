@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """resume.py HOW COMMAND: stops a job that uses follow() in the middle of an epoch, and resumes it in a new loader.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Loads the model that each line of standard input names, by its directory or else with snapshot_download. Prints the
 sum of its weights, and a hash of its output for a fixed text."""

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """same_model.py ONE OTHER: loads two models with transformers, each by directory or name, and asserts that their
 tensors and tokenizers agree. Prints the number of tensors."""

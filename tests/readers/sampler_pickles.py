@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Records pickled samplers with a released package in PYTHONPATH, or checks that they still yield the same indices.
 
-The directory sampler_pickles has a file for each released form of the package. Record with Debian's PyTorch."""
+The directory sampler_pickles has a file for each released form of the package."""
 
 import argparse
 import base64

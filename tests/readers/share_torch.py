@@ -10,6 +10,7 @@ Variables: WORKERS is the number of the DataLoader's workers, and RENDEZVOUS a n
 LOCALITY is set, it names the zcache program, and the job uses zcache.LocalitySampler."""
 
 import json
+import multiprocessing
 import os
 import sys
 import time
@@ -76,4 +77,5 @@ def main():
 
 
 if __name__ == "__main__":
+    multiprocessing.set_start_method("fork")  # so that no epoch includes the start of a fork server
     main()

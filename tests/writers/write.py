@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """write.py KIND DIR: writes into an empty directory with a library that training jobs use.
 
@@ -390,7 +390,7 @@ class Duckdb:
 
 
 KINDS = {kind.__name__.lower(): kind for kind in (
-    Npy, Memmap, Hdf5, Lmdb, Zip, Torch,  # with Debian's packages
+    Npy, Memmap, Hdf5, Lmdb, Zip, Torch,  # in the tests' own environment
     Safetensors, Parquet, Tensorboard,
     Dcp, Lightning, Tensorflow, Datasets, Spark, Delta, Lance, Duckdb)}  # with --full
 

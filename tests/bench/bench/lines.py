@@ -14,9 +14,9 @@ import os
 import random
 import shutil
 import subprocess
+import sys
 import time
 
-from . import packages
 from .data import TABLES, copy_tree, keys_of, read_all
 from .machine import (
     SERVER_HOST, TESTS, Mount, Program, ShapedLink, available_memory, drop_caches, drop_pages, run, s3, touch_memory,
@@ -547,7 +547,7 @@ class Models:
 
     def load(self, way, *cat):
         """By one of the ways of tests/readers/load.py, which begins to count when Python has its modules."""
-        command = [packages.python(), os.path.join(TESTS, "readers", "load.py"), way]
+        command = [sys.executable, os.path.join(TESTS, "readers", "load.py"), way]
         r = json.loads(self.run(command, *cat, bucket="checkpoint" if way == "torch.load" else "model")[1])
         self.bench.check(self.sums.setdefault(way, r["sum"]), r["sum"])
         return r["seconds"]

@@ -92,7 +92,7 @@ def measure(zc, recipe, quick):
     files, total = {f"{i % 8}/{i:04}": os.urandom(size) for i in range(count)}, count * size
     ranks_per_node = 2 if recipe.job == "tensor" else 1  # the two parts of a model share a node
     ranks = NODES * ranks_per_node
-    with multiprocessing.Pool(ranks) as pool, OddStore(files) as store:
+    with multiprocessing.get_context("fork").Pool(ranks) as pool, OddStore(files) as store:
         words = "s3://data", "--frozen", "--chunk-size", "1M", *recipe.options
         options = {"server": store, "size": f"{int(total * recipe.shares / NODES) >> 20}M"}
         nodes = [Nodes(zc).start(i + 1, *words, **options) if recipe.in_cluster else zc.mount(*words, **options)

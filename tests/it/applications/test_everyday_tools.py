@@ -49,7 +49,7 @@ TOOLS = {
         git status --short; cmp weights.bin "$OUTSIDE"/remote/lfs/objects/*/*/*; echo pushed
         """, "pushed\n"),
     "venv": ("""
-        /usr/bin/python3 -m venv --copies --without-pip env
+        python3 -m venv --copies --without-pip env
         printf '#!%s\\nimport sys; print(sys.prefix[-4:])\\n' "$PWD/env/bin/python" > env/bin/tool
         chmod +x env/bin/tool; . env/bin/activate; tool
         """, "/env\n"),

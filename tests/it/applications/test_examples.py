@@ -2,7 +2,6 @@
 """Runs the programs of examples/ against a real S3 server, and the Python code of the guide."""
 
 import contextlib
-import glob
 import io
 import os
 import re
@@ -19,7 +18,7 @@ import pytest
 from servers import s3
 from support.guides import code_blocks
 from support.loopback import Nodes
-from support.paths import ROOT, libraries_of, python_of
+from support.paths import ROOT
 from support.ranks import environment
 from support.recorded_bucket import save_in_place
 from support.zcache import alive, mounts_below, wait_for
@@ -48,15 +47,8 @@ def job_sources(bucket):
     return [f"/data=s3://{bucket}/imagenet", f"/out=s3://{bucket}/runs"], "--frozen=/data", "--writable=/out"
 
 
-def with_libraries(zc):
-    """Adds WebDataset and transformers to Debian's Python."""
-    [libraries] = glob.glob(s3.CACHE + "/examples/lib/python3*/site-packages")
-    env = environment(zc)
-    return {**env, "PYTHONPATH": env["PYTHONPATH"] + ":" + libraries}
-
-
-def python(env, *arguments, interpreter=sys.executable):
-    r = subprocess.run([interpreter, *map(str, arguments)], env=env, capture_output=True, text=True, check=False)
+def python(env, *arguments):
+    r = subprocess.run([sys.executable, *map(str, arguments)], env=env, capture_output=True, text=True, check=False)
     assert r.returncode == 0, r.stdout + r.stderr[-5000:]
     return r.stdout
 
@@ -140,15 +132,6 @@ def test_the_demo_needs_no_account_and_leaves_nothing_behind(zc, temporary, has_
     assert not mounts_below(str(temporary)) and not list(temporary.glob("zcache-demo*"))
 
 
-@pytest.mark.full
-def test_the_demo_runs_with_the_current_python_and_pytorch(zc, temporary):
-    """From Python 3.14 on, the workers of a DataLoader import the program again and get a pickle of the data set."""
-    env = {**environment(zc), "TMPDIR": str(temporary)}
-    env["PYTHONPATH"] += ":" + libraries_of("mosaic")  # for torchvision
-    output = python(env, EXAMPLES / "demo", "--images", 100, interpreter=python_of("writers-full"))
-    assert [size > 0 for size in downloads(output).values()] == [True, False, False], output
-
-
 def test_the_demo_names_an_inactive_virtual_environment_as_a_cause_of_a_missing_zcache(work):
     result = subprocess.run([sys.executable, EXAMPLES / "demo"], env={"PATH": work}, capture_output=True, text=True,
                             check=False)
@@ -170,7 +153,7 @@ def test_shards_are_read_in_each_epoch_and_downloaded_once(zc, store, new_bucket
     files = {f"{number}.tar": shard(20 * number, 20) for number in range(4)}
     m = zc.mount("s3://" + new_bucket(store, files), "--frozen", "--always-cache", server=store)
     before = m.status()["backend"]["bytes"]
-    output = python(with_libraries(zc), EXAMPLES / "shards.py", m, "--classes", 2, "--epochs", 2, "--workers", 2)
+    output = python(environment(zc), EXAMPLES / "shards.py", m, "--classes", 2, "--epochs", 2, "--workers", 2)
     assert re.findall(r"(\d+) samples", output) == ["80", "80"]
     assert m.status()["backend"]["bytes"] - before == sum(map(len, files.values()))
 
@@ -199,10 +182,8 @@ def torchrun(zc, nodes, epochs):
     with contextlib.ExitStack() as stack:
         output, launchers = stack.enter_context(log.open("a")), []
         for rank, node in enumerate(nodes):
-            # The torchrun of Debian 12 fails with the default values of --redirects and --tee.
-            command = [sys.executable, "-m", "torch.distributed.run", "--redirects", 1, "--tee", 1,
-                       "--log_dir", zc.work, "--nnodes", len(nodes), "--node_rank", rank, "--nproc_per_node", 1,
-                       "--master_addr", "127.0.0.1", "--master_port", port,
+            command = [sys.executable, "-m", "torch.distributed.run", "--nnodes", len(nodes), "--node_rank", rank,
+                       "--nproc_per_node", 1, "--master_addr", "127.0.0.1", "--master_port", port,
                        EXAMPLES / "two_nodes.py", node.join("data/train"), node.join("out/job"),
                        "--epochs", epochs, "--workers", 0, "--save-every", 1]
             launchers.append(subprocess.Popen(list(map(str, command)), stdout=output, stderr=output,
@@ -257,15 +238,13 @@ print(tokenizer.decode(model.generate(torch.tensor([[1, 2]]), max_new_tokens=20)
 """
 
 
-@pytest.mark.parametrize("current", [False, pytest.param(True, marks=pytest.mark.full)], ids=["debian", "current"])
-def test_a_served_model_answers_like_its_local_copy(zc, store, new_bucket, work, current):
-    interpreter = python_of("writers-full") if current else sys.executable
-    env = {**(environment(zc) if current else with_libraries(zc)), "HF_HUB_OFFLINE": "1"}
+def test_a_served_model_answers_like_its_local_copy(zc, store, new_bucket, work):
+    env = {**environment(zc), "HF_HUB_OFFLINE": "1"}
     local = Path(work, "model")
-    expected = python(env, "-c", MAKE_MODEL, local, interpreter=interpreter)
+    expected = python(env, "-c", MAKE_MODEL, local)
     bucket = new_bucket(store, {f"gpt2/{path.name}": path.read_bytes() for path in local.iterdir()})
     m = zc.mount(f"s3://{bucket}", server=store)
-    command = [interpreter, EXAMPLES / "serve_model.py", m.join("gpt2"), "--port", "0"]
+    command = [sys.executable, EXAMPLES / "serve_model.py", m.join("gpt2"), "--port", "0"]
     client = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as server:
         try:
@@ -309,5 +288,5 @@ def test_the_python_code_of_the_guide_is_from_an_example_or_runs(zc, store, new_
                                for block in blocks)
     script = script.replace("/mnt/data", m.path).replace("range(90)", "range(2)")
     script = script.replace('"checkpoints"', repr(zc.work + "/checkpoints"))
-    python({**with_libraries(zc), "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(s3.free_port()), "RANK": "0",
+    python({**environment(zc), "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(s3.free_port()), "RANK": "0",
             "WORLD_SIZE": "1"}, "-c", script)

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.paths import ROOT, python_of
+from support.paths import ROOT
 from support.ranks import environment, run_ranks
 
 
@@ -14,7 +14,7 @@ from support.ranks import environment, run_ranks
 @pytest.mark.parametrize("framework", ["ddp", "lightning", "accelerate", "trainer"])
 def test_two_ranks_train_on_every_sample_once(zc, framework):
     zc.mount(f"file://{zc.logs}")  # without a mount, follow() does not read ahead
-    cases, _ = run_ranks(zc, "follow_ranks.py", [[framework, zc.binary]] * 2, python_of("writers-full"))
+    cases, _ = run_ranks(zc, "follow_ranks.py", [[framework, zc.binary]] * 2)
     counts = {case: [(len(epoch), len(set(epoch))) for epoch in epochs] for case, epochs in cases.items()}
     assert cases and counts == dict.fromkeys(cases, [(64, 64)] * 2)
     assert [case for case, (first, second) in cases.items() if first == second] == [], "an epoch repeats its order"

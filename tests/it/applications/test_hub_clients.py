@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import subprocess
+import sys
 
 import pytest
 from servers import s3
@@ -56,7 +57,7 @@ def test_a_mounted_model_has_the_output_of_a_downloaded_one_and_skips_other_form
     hub.commit("plain/copy", files)
     hub.page_size = 3
     script = os.path.join(ROOT, "tests/readers/run_model.py")
-    mounted, downloaded = python("writers-full", client_env(hub, work), script, stdin=f"{m}\nplain/copy\n")
+    mounted, downloaded = python("tests", client_env(hub, work), script, stdin=f"{m}\nplain/copy\n")
     assert mounted == downloaded
     assert m.status()["backend"]["bytes"] <= 1.05 * sum(map(len, files.values()))
 
@@ -65,7 +66,7 @@ def test_a_mounted_model_has_the_output_of_a_downloaded_one_and_skips_other_form
 def model_loader(env):
     """Yields load(embedder, language_model, adapter), which returns the hashes of their outputs."""
     [libraries] = glob.glob(s3.CACHE + "/model-clients/lib/python3*/site-packages")
-    with subprocess.Popen([python_of("writers-full"), os.path.join(ROOT, "tests/readers/models_by_name.py")], text=True,
+    with subprocess.Popen([sys.executable, os.path.join(ROOT, "tests/readers/models_by_name.py")], text=True,
                           env=env | {"PYTHONPATH": libraries}, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as job:
         def load(*models):
             print(*models, file=job.stdin, flush=True)
@@ -120,4 +121,4 @@ def test_the_hubs_own_client_understands_the_refusals_of_the_mock(work, hub):
              ({"repo_id": "org/public", "filename": "b"}, "RemoteEntryNotFoundError"),
              ({"repo_id": "org/private", "token": "owner"}, "content")]
     calls, expected = zip(*cases, strict=True)
-    assert python("writers-full", client_env(hub, work), "-c", CLASSIFY, stdin=json.dumps(calls)) == list(expected)
+    assert python("tests", client_env(hub, work), "-c", CLASSIFY, stdin=json.dumps(calls)) == list(expected)

@@ -7,6 +7,7 @@ import os
 import re
 import shlex
 import subprocess
+import sys
 
 import pytest
 from servers.foreign import Foreign
@@ -66,7 +67,7 @@ def env(hub, work):
 
 @pytest.mark.parametrize("by_name", [True, False], ids=["by-name", "by-path"])
 def test_fine_tuning_has_the_documented_limits_and_each_remedy_works(zc, hub, work, env, by_name):
-    python, (point, cache) = python_of("writers-full"), zc.place()
+    python, (point, cache) = sys.executable, zc.place()
     subprocess.run([python, "-c", CREATE_MODELS], env=env, cwd=work, check=True)
     for name in "model", "pipeline":
         hub.commit("org/" + name, contents(f"{work}/{name}"))
@@ -95,7 +96,7 @@ def test_sentence_transformers_loads_the_mounted_commit_despite_its_own_cache(zc
     hub.commit(name, files)
     plant_commit(f"{work}/own", name, files | {"sentence_bert_config.json": b'{"max_seq_length": 7}'})
     env |= {"SENTENCE_TRANSFORMERS_HOME": f"{work}/own", "HF_HUB_OFFLINE": "1"}
-    job = [python_of("writers-full"), "-c",
+    job = [sys.executable, "-c",
            f"import sentence_transformers as st; print(st.SentenceTransformer('{name}').max_seq_length)"]
     assert subprocess.check_output(job, env=env) == b"7\n"
     run = [zc.binary, "run", "--cache-dir", cache, "--hub-cache", "hf://" + name, point, "--"]

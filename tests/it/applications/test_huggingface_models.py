@@ -5,10 +5,11 @@ them."""
 import glob
 import os
 import subprocess
+import sys
 
 import pytest
 from servers import s3
-from support.paths import ROOT, python_of
+from support.paths import ROOT
 
 HUB = os.path.join(s3.CACHE, "huggingface")
 MODELS = ["sentence-transformers/all-MiniLM-L6-v2", "distilbert/distilgpt2"]
@@ -24,7 +25,7 @@ def snapshot(name):
 def same(one, other, **env):
     """Loads two models, each by name or directory, and asserts that all their tensors are equal."""
     script = os.path.join(ROOT, "tests/readers/same_model.py")
-    r = subprocess.run([python_of("writers-full"), "-W", "ignore", script, one, other], capture_output=True, text=True,
+    r = subprocess.run([sys.executable, "-W", "ignore", script, one, other], capture_output=True, text=True,
                        env={**os.environ, "HF_HUB_OFFLINE": "1", **env}, check=False)
     assert r.returncode == 0 and int(r.stdout) > 50, r.stdout + r.stderr
 

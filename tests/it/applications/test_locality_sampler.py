@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """zcache.LocalitySampler: every step has DistributedSampler's samples, and each is read on the node that caches it."""
 
-import glob
 import json
 import os
 import subprocess
@@ -9,17 +8,16 @@ import sys
 
 import pytest
 from servers.oddstore import OddStore
-from servers.s3 import CACHE, free_port
+from servers.s3 import free_port
 from support import training
 from support.loopback import Nodes
-from support.paths import ROOT, python_of
+from support.paths import ROOT
 from support.ranks import environment, run_ranks
 from support.seeds import seeds_or
 
 SIZE = 1000
 FILES = {f"{i // 100}/{i:03}": f"{i:04}".encode() * (SIZE // 4) for i in range(384)}
 NAMES = sorted(FILES)
-PYTHONS = [sys.executable, pytest.param(python_of("writers-full"), marks=pytest.mark.full)]
 
 
 @pytest.fixture
@@ -39,8 +37,8 @@ def start_cluster(zc, store, count):
     return nodes
 
 
-def python(zc, *arguments, interpreter=sys.executable):
-    r = subprocess.run([interpreter, *arguments], env=environment(zc), cwd=zc.work, capture_output=True, text=True,
+def python(zc, *arguments):
+    r = subprocess.run([sys.executable, *arguments], env=environment(zc), cwd=zc.work, capture_output=True, text=True,
                        check=False)
     assert r.returncode == 0, r.stderr[-5000:]
     return r.stdout
@@ -53,10 +51,9 @@ def script(zc, name, line):
     return path
 
 
-def job(zc, scenes, ranks, interpreter=sys.executable):
+def job(zc, scenes, ranks):
     """Runs tests/readers/locality_job.py. Each rank is a directory, or a list of a directory and settings."""
-    return run_ranks(zc, "locality_job.py", [[scenes, *(rank if isinstance(rank, list) else [rank])] for rank in ranks],
-                     interpreter)
+    return run_ranks(zc, "locality_job.py", [[scenes, *(rank if isinstance(rank, list) else [rank])] for rank in ranks])
 
 
 def global_batches(epochs):
@@ -75,11 +72,10 @@ def remote_share(zc, epochs, nodes):
                for sample in samples_of(epoch, rank)) / len(epochs) / len(NAMES)
 
 
-@pytest.mark.parametrize("interpreter", PYTHONS, ids=["debian", "current"])
-def test_seeded_properties(zc, interpreter):
+def test_seeded_properties(zc):
     seeds = seeds_or(range(1, 301))
-    assert python(zc, os.path.join(ROOT, "tests/readers/locality_properties.py"), str(seeds[0]), str(seeds[-1]),
-                  interpreter=interpreter) == "ended\n"
+    assert python(zc, os.path.join(ROOT, "tests/readers/locality_properties.py"), str(seeds[0]),
+                  str(seeds[-1])) == "ended\n"
 
 
 LATE_EPOCH = """
@@ -251,9 +247,9 @@ def test_states_and_jobs_without_a_process_group(zc):
 
 
 DROPPED_TAIL = """
-import itertools, pytest, sys, zcache
-sys.path.append(sys.argv[1])
+import itertools, multiprocessing, pytest, zcache
 from torchdata.stateful_dataloader import StatefulDataLoader
+multiprocessing.set_start_method("fork")
 
 def create(ranks, followed=False, workers=0, epoch=0, drop_last=True):
     sampler = zcache.LocalitySampler(range(150), str, 8, num_replicas=ranks, rank=0)
@@ -276,7 +272,7 @@ with pytest.raises(ValueError, match="middle of an epoch"):
 
 
 def test_an_epoch_is_finished_if_the_loader_drops_its_rest(zc):
-    python(zc, "-c", DROPPED_TAIL, *glob.glob(CACHE + "/torchdata/lib/python3*/site-packages"))
+    python(zc, "-c", DROPPED_TAIL)
 
 
 ODD_PATHS = """
@@ -312,7 +308,7 @@ except ImportError as e:
 @pytest.mark.parametrize("scene", ["lightning", "accelerate", "trainer", "stateful"])
 def test_frameworks_keep_the_global_batches(zc, store, scene):
     nodes = start_cluster(zc, store, 2)
-    result = job(zc, f"plain,{scene}", nodes, python_of("writers-full"))[0]
+    result = job(zc, f"plain,{scene}", nodes)[0]
     runs = result[scene] if scene == "stateful" else dict(zip(["plain", "follow"], result[scene], strict=True))
     assert [name for name, epochs in runs.items() if global_batches(epochs) != global_batches(result["plain"])] == []
     assert max(remote_share(zc, epochs, nodes) for epochs in runs.values()) < 0.25
@@ -324,7 +320,7 @@ def test_torchrun_restarts_the_ranks_on_other_nodes(zc, store):
     output = python(zc, "-m", "torch.distributed.run", "--nproc-per-node=2", "--max-restarts=2",
                     "--master-addr=127.0.0.1", f"--master-port={free_port()}",
                     os.path.join(ROOT, "tests/readers/locality_job.py"), "restarts,plain", nodes[0].path,
-                    "MOUNTS=" + ":".join(node.path for node in nodes), interpreter=python_of("writers-full"))
+                    "MOUNTS=" + ":".join(node.path for node in nodes))
     result = json.loads(output.splitlines()[-1])
     assert result["restarts"]["restarts"] == 2
     assert global_batches(result["restarts"]["steps"]) == global_batches(result["plain"])

@@ -7,11 +7,12 @@ import os
 import random
 import signal
 import subprocess
+import sys
 
 import pytest
 from support.data import MIB
 from support.fragments import drop_fragments
-from support.paths import ROOT, python_of
+from support.paths import ROOT
 from support.seeds import seed_or
 from support.zcache import alive, status_by_socket, wait_for
 
@@ -52,8 +53,7 @@ def test_the_newest_confirmed_checkpoint_loads(zc, proxy, new_bucket, mode):
                         env={**server.env(), "AWS_ENDPOINT_URL": faults.url})
 
     m, confirmed, outcomes = mount(), -1, collections.Counter()
-    python = os.environ.get("TORCH_PYTHON") or python_of("writers-full")
-    with subprocess.Popen([python, os.path.join(ROOT, "tests/writers/rotate.py")], text=True,
+    with subprocess.Popen([sys.executable, os.path.join(ROOT, "tests/writers/rotate.py")], text=True,
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE) as trainer:
         for step in range(ROUNDS):
             fault, goal = chance.choice(FAULTS), progress(m) + chance.randrange(42 * MIB)

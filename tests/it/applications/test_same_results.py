@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Real jobs on four nodes have the same losses and predictions with zcache's samplers as with PyTorch's."""
 
-import glob
 import json
 import random
 import subprocess
@@ -11,14 +10,14 @@ import pytest
 from servers import s3
 from servers.oddstore import OddStore
 from support.loopback import Nodes
-from support.paths import ROOT, python_of
+from support.paths import ROOT
 from support.ranks import environment
 
 # Neither the ranks nor the batches divide this number, so each epoch ends with padding and a short step.
 FILES = {f"{number:02}": random.Random(number).randbytes(5) for number in range(86)}
 MIDDLE = 2  # the steps of the second epoch before the checkpoint "middle"
 JOBS = {
-    "debian": ["two_stages", "inference"],
+    "quick": ["two_stages", "inference"],
     "pytorch": ["data_parallel", "gradient_accumulation", "pipeline_parallel", "tensor_parallel", "inference"],
     "lightning": ["lightning", "lightning_defaults", "lightning_inference"],
     "huggingface": ["accelerate", "accelerate_inference", "trainer", "trainer_inference"],
@@ -27,14 +26,10 @@ JOBS = {
 
 def run_jobs(zc, name):
     env = {**environment(zc), "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(s3.free_port()), "HF_HUB_OFFLINE": "1"}
-    python = python_of("writers-full")
-    if name == "debian":
-        [torchdata] = glob.glob(s3.CACHE + "/torchdata/lib/python3*/site-packages")
-        python, env["PYTHONPATH"] = sys.executable, f"{env['PYTHONPATH']}:{torchdata}"
     with OddStore(FILES) as store:
         nodes = [Nodes(zc).start(number + 1, "s3://data", "--frozen", server=store) for number in range(4)]
         Nodes.meet(*nodes)
-        r = subprocess.run([python, f"{ROOT}/tests/readers/same_results.py", *nodes, *JOBS[name]], env=env,
+        r = subprocess.run([sys.executable, f"{ROOT}/tests/readers/same_results.py", *nodes, *JOBS[name]], env=env,
                            cwd=zc.work, capture_output=True, text=True, check=False)
         zc.finish()
     assert r.returncode == 0, r.stderr[-5000:]
@@ -48,7 +43,7 @@ def outcome(ranks, first_step=0):
 
 
 @pytest.mark.parametrize("name", [
-    pytest.param(name, marks=pytest.mark.in_gate if name == "debian" else pytest.mark.full) for name in JOBS])
+    pytest.param(name, marks=pytest.mark.in_gate if name == "quick" else pytest.mark.full) for name in JOBS])
 def test_no_sampler_changes_the_results_of_a_job(zc, name):
     results, messages = run_jobs(zc, name)
     if defaults := results.get("lightning_defaults"):

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The guide's recipes for shards, as examples/shards.py runs them under torchrun."""
 
-import glob
 import json
 import re
 import subprocess
@@ -11,7 +10,7 @@ from pathlib import Path
 import pytest
 from servers import s3
 from support.guides import Guide
-from support.paths import ROOT, libraries_of, python_of
+from support.paths import ROOT, libraries_of
 from support.ranks import environment
 
 # Nine shards of 3 to 35 samples. Each sample has its own label.
@@ -40,28 +39,25 @@ for shard in range(9):
 """
 
 
-@pytest.mark.parametrize(("pytorch", "suffix", "workers", "accelerate"), [
-    pytest.param("debian", "tar", 5, "", marks=pytest.mark.nightly),  # one worker of rank 1 has no shard
-    pytest.param("current", "tar", 2, "", marks=pytest.mark.full),  # its workers are not forks of their rank
-    pytest.param("current", "parquet", 2, "", marks=pytest.mark.full),
-    pytest.param("current", "parquet", 0, "accelerate", marks=pytest.mark.full)])
-def test_two_ranks_keep_their_uneven_shards_and_train_like_one_process(zc, pytorch, suffix, workers, accelerate):
-    python = sys.executable if pytorch == "debian" else python_of("writers-full")
-    folder = "examples" if suffix == "tar" else "datasets"
-    [libraries] = glob.glob(f"{s3.CACHE}/{folder}/lib/python3*/site-packages")
+@pytest.mark.parametrize(("suffix", "workers", "accelerate"), [
+    pytest.param("tar", 5, "", marks=pytest.mark.nightly),  # one worker of rank 1 has no shard
+    pytest.param("parquet", 2, "", marks=pytest.mark.full),
+    pytest.param("parquet", 0, "accelerate", marks=pytest.mark.full)])
+def test_two_ranks_keep_their_uneven_shards_and_train_like_one_process(zc, suffix, workers, accelerate):
+    libraries = libraries_of("datasets") if suffix == "parquet" else ""
     env = {**environment(zc), "LIBRARIES": libraries, "ACCELERATE": accelerate, "HF_HUB_OFFLINE": "1",
            "HF_HOME": zc.work + "/hf"}
 
     def run(*arguments):
-        r = subprocess.run([python, *map(str, arguments)], env=env, cwd=zc.work, capture_output=True, text=True,
-                           check=False)
+        r = subprocess.run([sys.executable, *map(str, arguments)], env=env, cwd=zc.work, capture_output=True,
+                           text=True, check=False)
         assert r.returncode == 0, r.stdout[-2000:] + r.stderr[-5000:]
         return r.stdout
 
     Path(zc.work, "shards").mkdir()
     run("-c", WRITE_SHARDS, suffix)
     mount = zc.mount(f"file://{zc.work}/shards", "--frozen")
-    run("-m", "torch.distributed.run", "--redirects", 1, "--tee", 1, "--log_dir", "ranks", "--nproc_per_node", 2,
+    run("-m", "torch.distributed.run", "--tee", 1, "--log_dir", "ranks", "--nproc_per_node", 2,
         "--master_addr", "127.0.0.1", "--master_port", s3.free_port(), f"{ROOT}/tests/readers/shard_job.py", mount,
         "--classes", SAMPLES, "--workers", workers)
     [output] = (path.read_text("utf-8") for path in Path(zc.work, "ranks").glob("*/*/0/stdout.log"))
@@ -92,5 +88,5 @@ def test_mosaicml_streaming_reads_every_sample_from_a_read_only_mount(zc, compre
     guide = Guide("shards", {"/mnt/data": mount.path, "/scratch": zc.work + "/scratch"})
     [recipe] = [block for block in guide.blocks("python") if "StreamingDataset" in block]
     script = WRITE_MDS + recipe + "assert data.num_shards > 1 and sorted(data, key=lambda s: s['n']) == samples"
-    subprocess.run([python_of("writers-full"), "-c", script, compression], cwd=zc.work, check=True,
+    subprocess.run([sys.executable, "-c", script, compression], cwd=zc.work, check=True,
                    env={**zc.env, "PYTHONPATH": libraries_of("mosaic")})

@@ -55,7 +55,7 @@ assert manager.restore_or_initialize() and step == 3
 
 def test_keras_trains_from_hdfs_and_resumes_as_on_a_local_disk(zc, hdfs_cluster, work):
     def python(*arguments):
-        return sh(python_of("writers-full"), *arguments, cwd=ROOT, env={**zc.env, "PYTHONPATH": "examples"})
+        return sh(python_of("tensorflow"), *arguments, cwd=ROOT, env={**zc.env, "PYTHONPATH": "examples"})
 
     def run_example(job):
         output = python(*(word.replace("/mnt/job", job) for word in train[1:]))
@@ -116,7 +116,7 @@ for step in range(3):
 """
 
 
-@pytest.mark.parametrize("packages", ["writers", "writers-full"], ids=["alone", "with-tensorflow"])
+@pytest.mark.parametrize("packages", ["writers", "tensorflow"], ids=["alone", "with-tensorflow"])
 def test_tensorboard_shows_the_new_points_of_another_node(zc, nodes, packages):
     def points():
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:

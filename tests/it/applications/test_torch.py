@@ -7,6 +7,7 @@ import json
 import os
 import random
 import subprocess
+import sys
 import zlib
 
 import pytest
@@ -19,7 +20,7 @@ class Epochs:
 
     def __init__(self, mount, manifest, *options):
         self.process = subprocess.Popen(
-            ["/usr/bin/python3", os.path.join(ROOT, "tests/readers/epoch_torch.py"), mount.path, "--pause",
+            [sys.executable, os.path.join(ROOT, "tests/readers/epoch_torch.py"), mount.path, "--pause",
              "--workers", "4", "--manifest", manifest, *options],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
@@ -106,6 +107,6 @@ def test_decoding_with_a_folder_as_source(zc, images):
     folder, manifest = images
     m = zc.mount(f"file://{folder}")
     out = subprocess.run(
-        ["/usr/bin/python3", os.path.join(ROOT, "tests/readers/epoch_torch.py"), m.path, "--mode", "decode",
+        [sys.executable, os.path.join(ROOT, "tests/readers/epoch_torch.py"), m.path, "--mode", "decode",
          "--limit", "300", "--epochs", "2"], check=True, capture_output=True, text=True).stdout
     assert [json.loads(line)["errors"] for line in out.splitlines()] == [0, 0]

@@ -5,6 +5,7 @@ store, and the same application verifies that copy."""
 import os
 import pathlib
 import subprocess
+import sys
 import threading
 
 import pytest
@@ -20,9 +21,9 @@ from support.zcache import wait_for
 pytestmark = pytest.mark.waits
 
 WRITE = os.path.join(ROOT, "tests/writers/write.py")
-DEBIAN = ["npy", "memmap", "hdf5", "lmdb", "zip", "torch"]
+SMALL = ["npy", "memmap", "hdf5", "lmdb", "zip", "torch"]
 PYPI = ["safetensors", "parquet", "tensorboard"]
-LARGE = {"dcp": "writers-full", "lightning": "writers-full", "tensorflow": "writers-full", "datasets": "datasets",
+LARGE = {"dcp": "tests", "lightning": "tests", "tensorflow": "tensorflow", "datasets": "datasets",
          "delta": "tables", "lance": "tables", "duckdb": "tables"}
 
 
@@ -83,9 +84,9 @@ def sh(script, **names):
 
 
 @s3_only
-@pytest.mark.parametrize("kind", DEBIAN + PYPI + [pytest.param(kind, marks=pytest.mark.full) for kind in LARGE])
+@pytest.mark.parametrize("kind", SMALL + PYPI + [pytest.param(kind, marks=pytest.mark.full) for kind in LARGE])
 def test_a_library_reads_back_its_output(mount, copied, kind):
-    python = "/usr/bin/python3" if kind in DEBIAN else python_of(LARGE.get(kind, "writers"))
+    python = sys.executable if kind in SMALL else python_of(LARGE.get(kind, "writers"))
     write_and_check(kind, python, mount, copied)
 
 

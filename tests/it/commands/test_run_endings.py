@@ -42,9 +42,9 @@ LAUNCHERS = {
                                      "wait $!; wait $!", "sh", sys.executable, TRAINER]),
     "shell-collective": lambda: (2, ["sh", "-c", 'LOCAL_RANK=1 "$@" & exec "$@"', "sh", sys.executable, TRAINER,
                                      "--collective"]),
-    "torchrun": lambda: (2, [python_of("writers-full"), "-m", "torch.distributed.run", "--nproc-per-node=2",
+    "torchrun": lambda: (2, [sys.executable, "-m", "torch.distributed.run", "--nproc-per-node=2",
                              "--master-addr=127.0.0.1", f"--master-port={free_port()}", TRAINER]),
-    "lightning": lambda: (2, [python_of("writers-full"), TRAINER, "--lightning"]),
+    "lightning": lambda: (2, [sys.executable, TRAINER, "--lightning"]),
 }
 # The session's leader dies of a hang-up, like a login shell. The second shell records the status of `zcache run`.
 SESSION = ["setsid", "--ctty", "env", "--default-signal", "sh", "-c", 'trap : INT; "$@"; exit', "sh",
@@ -184,7 +184,7 @@ open(sys.argv[1], "w").write("done")
 
 
 def test_a_rank_with_another_program_gets_no_second_signal(zc, bucket, work):
-    actor = f"""{sys.executable} -Sc '{ACTOR}' "$(dirname "${{@: -1}}")/actor" & await test -e up"""
+    actor = f"""python3 -Sc '{ACTOR}' "$(dirname "${{@: -1}}")/actor" & await test -e up"""
     assert terminate_script(zc, bucket, work, "direct", actor, "trap-all") == {"actor": b"done"}
 
 
@@ -200,7 +200,7 @@ def test_the_store_has_the_log_of_a_terminated_helper(zc, bucket, work):
 
 # Each is idle, with no file of the mount open, until a second after the helper's end.
 LATE_SAVES = {
-    "evaluation": f"""{sys.executable} -Sc 'import sys, time; open("gate").read(); time.sleep(1)
+    "evaluation": """python3 -Sc 'import sys, time; open("gate").read(); time.sleep(1)
 open(sys.argv[1], "w").write("done")' "$result\"""",
     "uploader": """(cat gate; sleep 1; printf done >local; cp local "$result")""",
 }

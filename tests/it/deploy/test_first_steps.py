@@ -43,7 +43,6 @@ pathlib.Path(sys.argv[2]).write_text(" ".join(os.listdir(sys.argv[1])))
 # Gives an example an empty /mnt, a default cache directory and the names of its nodes, all in its own namespace.
 SANDBOX = EMPTY_MNT_AND_CACHE + """
 mount --bind hosts /etc/hosts
-python3() { /usr/bin/python3 "$@"; }
 trap 'zcache umount --all' EXIT
 """
 
@@ -206,7 +205,7 @@ def test_the_training_guide_trains_on_two_nodes_and_resumes(zc, paste, work):
     shutil.copytree(ROOT + "/examples", work + "/examples")
     shutil.copytree(ROOT + "/python/src/zcache", work + "/python/src/zcache")
     [command] = [block for block in Guide("training").blocks("commands") if block.startswith("torchrun")]
-    first = command.replace("torchrun", f"torchrun --redirects 1 --tee 1 --master_port {free_port()}").strip()
+    first = command.replace("torchrun", f"torchrun --master_port {free_port()}").strip()
     second = first.replace("--node_rank 0", "--node_rank 1").replace("/mnt/job", "/mnt/second")
     job = f"{second} &\n{first}\nwait $!\n"
     output = paste("training", replace={command: job + job.replace("--epochs 3", "--epochs 4"), **on_both_nodes(zc)},

@@ -397,14 +397,8 @@ def test_a_clock_that_is_off(zc, bucket, monkeypatch, hours):
     server, _, name = bucket({"f": b"x"})
     g = Gateway(zc, f"s3://{name}", server=server)
 
-    now = datetime.datetime
-
-    class Off(now):
-        @classmethod
-        def utcnow(cls):
-            return now.utcnow() + datetime.timedelta(hours=hours)
-
-    monkeypatch.setattr(botocore.auth.datetime, "datetime", Off)
+    wrong_time = botocore.auth.get_current_datetime() + datetime.timedelta(hours=hours)
+    monkeypatch.setattr(botocore.auth, "get_current_datetime", lambda: wrong_time)
     with pytest.raises(ClientError) as e:
         g.client().get_object(Bucket="data", Key="f")
     assert code_of(e) == "RequestTimeTooSkewed"

@@ -9,6 +9,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 
 import pytest
 from servers import s3
@@ -146,9 +147,8 @@ def test_pytorch_connector(gateway, work):
     g, source = gateway
     for i in range(20):
         source.put(f"train/{i:02}", bytes([i]) * (i * 1000))
-    [packages] = glob.glob(s3.CACHE + "/connector/lib/python3*/site-packages")
     script = os.path.join(ROOT, "tests/writers/connector.py")
-    assert run(work, "/usr/bin/python3", script, g.url, "s3://data", PYTHONPATH=packages) == "right\n"
+    assert run(work, sys.executable, script, g.url, "s3://data") == "right\n"
     assert len(g.mount.read("model.pt")) > 20 * MIB
     assert "train" not in os.listdir(g.mount.path)
 

@@ -78,7 +78,8 @@ def test_large_uploads_are_cached_and_leave_no_parts(folders, work):
 
 def test_parts_in_any_order_are_joined_by_number(folders):
     """Parts may arrive concurrently, twice, with gaps or as copies, and the completion may omit some."""
-    g, s3 = folders
+    g, _ = folders
+    s3 = g.client(request_checksum_calculation="when_required")  # ListParts omits a checksum from the ETag
     s3.put_object(Bucket="data", Key="source", Body=bytes(range(200)) * 1000)
     parts = {n: os.urandom(MIB + n) for n in (1, 2, 7, 40, 41)}
     u = Upload(s3, "a/b")

@@ -349,9 +349,12 @@ def test_changes_of_settings_leave_the_object(writable):
     assert store.get_object(Bucket=name, Key="old")["Body"].read() == b"old" == g.mount.read("old")
 
 
-def test_a_listed_upload_can_be_completed_or_aborted(writable):
-    """A client can continue or abort an upload that it finds in the listing."""
-    g, s3, store, name = writable
+@pytest.mark.parametrize(("checksums", "suffix"), [("when_required", ""), ("when_supported", "_crc32_490f70c6")])
+def test_a_listed_upload_can_be_completed_or_aborted(writable, checksums, suffix):
+    """A client can continue or abort an upload that it finds in the listing. Only the response to UploadPart has the
+    client's checksum in its ETag."""
+    g, _, store, name = writable
+    s3 = g.client(request_checksum_calculation=checksums)
     sub = Gateway(g.mount.zc, f"s3://{name}/dir", "--writable", server=g.server).client()
     keys = ["dir/a", "dir/b c+d", "other"]
     ids = {key: s3.create_multipart_upload(Bucket="data", Key=key)["UploadId"] for key in keys}
@@ -369,7 +372,7 @@ def test_a_listed_upload_can_be_completed_or_aborted(writable):
     found = {u["Key"]: u["UploadId"] for u in s3.list_multipart_uploads(Bucket="data")["Uploads"]}
     for upload in ids["dir/a"], found["dir/a"]:
         [part] = s3.list_parts(Bucket="data", Key="dir/a", UploadId=upload)["Parts"]
-        assert (part["PartNumber"], part["Size"], part["ETag"]) == (1, 4, etag)
+        assert (part["PartNumber"], part["Size"], part["ETag"][:-1] + suffix + '"') == (1, 4, etag)
     s3.complete_multipart_upload(Bucket="data", Key="dir/a", UploadId=found["dir/a"],
                                  MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
     assert g.mount.read("dir/a") == b"part"

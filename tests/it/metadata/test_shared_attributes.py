@@ -4,7 +4,6 @@
 import os
 import signal
 import subprocess
-import sys
 import threading
 import time
 import zipfile
@@ -255,7 +254,7 @@ def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount
           "git init -q --template= origin; cd origin; echo echo cloned >run; chmod +x run; git add run; "
           "git -c user.name=n -c user.email=e commit -qm m")
     writer, other = pair(zc, any_bucket, PERSIST, "--allow-external-links")
-    run(writer, f"{sys.executable} -m venv --without-pip env; "
+    run(writer, "python3 -m venv --without-pip env; "
         "env/bin/python $(echo /usr/share/python-wheels/pip-*.whl)/pip "
         "install -q --no-index --no-cache-dir ../tool-*.whl; "
         "git clone -q --template= ../origin first; git clone -q --template= --no-hardlinks first clone; "

@@ -8,6 +8,7 @@ import os
 import signal
 import stat
 import subprocess
+import sys
 
 import pytest
 from support.data import make_bytes
@@ -273,11 +274,11 @@ def test_other_users_enter_the_view_only_with_allow_other(zc, frozen):
 def test_applications_read_correctly_before_and_after_linking(zc, work):
     """Each reader process reads one epoch before the kernel view becomes active, and one epoch afterwards."""
     folder, file = os.path.join(work, "records"), os.path.join(work, "names")
-    subprocess.run(["/usr/bin/python3", READER, "make", folder, "--records", "300"], check=True)
+    subprocess.run([sys.executable, READER, "make", folder, "--records", "300"], check=True)
     first = zc.mount("file://" + folder)
     zc.ok("snapshot", "save", file, first)
     m = zc.mount("file://" + folder, "--kernel-view=auto", "--snapshot", file)
-    readers = {kind: subprocess.Popen(["/usr/bin/python3", READER, "read", kind, m.path, "--pause"],
+    readers = {kind: subprocess.Popen([sys.executable, READER, "read", kind, m.path, "--pause"],
                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
                for kind in ("buffered", "reopened", "memmap-anew", "lmdb", "hdf5", "zip", "tar")}
     assert all(json.loads(r.stdout.readline())["wrong"] == 0 for r in readers.values())

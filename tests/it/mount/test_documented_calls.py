@@ -19,6 +19,7 @@ from support.data import make_bytes
 from support.filtered_bucket import DENIED, Bucket
 from support.fragments import drop_fragments
 from support.handover import Program
+from support.libc import copy_file_range
 from support.readers import MapReader
 from support.zcache import wait_for
 
@@ -57,7 +58,7 @@ def test_stat_derives_the_attributes_that_s3_lacks(root):
 
 def test_copy_file_range_works_within_a_mount(root, server, bucket):
     with open(root / "data", "rb") as source, open(root / "copy", "wb") as target:
-        while os.copy_file_range(source.fileno(), target.fileno(), MIB):
+        while copy_file_range(source.fileno(), target.fileno(), MIB):
             pass
     assert server.client().get_object(Bucket=bucket, Key="copy")["Body"].read() == DATA
 
@@ -65,7 +66,7 @@ def test_copy_file_range_works_within_a_mount(root, server, bucket):
 def test_sendfile_and_splice_work_but_copy_file_range_gives_exdev(root, work):
     copy = pathlib.Path(work, "copy")
     with open(root / "data", "rb") as source, open(copy, "wb") as target:
-        assert error_of(os.copy_file_range, source.fileno(), target.fileno(), MIB) == errno.EXDEV
+        assert error_of(copy_file_range, source.fileno(), target.fileno(), MIB) == errno.EXDEV
         assert os.sendfile(target.fileno(), source.fileno(), None, MIB) == MIB
         out, into = os.pipe()
         while n := os.splice(source.fileno(), into, MIB):

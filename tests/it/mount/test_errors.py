@@ -5,6 +5,7 @@ import os
 import re
 import socket
 import subprocess
+import sys
 
 import pytest
 from servers import s3
@@ -270,7 +271,7 @@ def test_host_that_does_not_exist(store_refuses):
 def test_endpoint_that_is_no_s3(store_refuses, zc):
     """A web server that answers everything with a page."""
     web = subprocess.Popen(
-        ["/usr/bin/python3", "-c", """
+        [sys.executable, "-c", """
 import http.server, sys
 class H(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"

@@ -7,7 +7,6 @@ import shutil
 import signal
 import stat
 import subprocess
-import sys
 
 import pytest
 from servers.s3 import freeze, thaw
@@ -151,7 +150,7 @@ for line in sys.stdin:
         print(line.strip(), file=log, flush=True)
     print(size, open(top + "/sub/one", "rb").read() != b"", flush=True)
 """
-    with subprocess.Popen([*AS_USER, sys.executable, "-c", script, m.path, *options], stdin=subprocess.PIPE,
+    with subprocess.Popen([*AS_USER, "/usr/bin/python3", "-c", script, m.path, *options], stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE, text=True) as job:
         for i in range(1, 4):
             job.stdin.write(f"line {i}\n")

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Prefetching in an order that the reader announces: zcache warm --follow, and the Python sampler wrapper."""
 
-import glob
 import os
 import random
 import subprocess
@@ -9,8 +8,7 @@ import sys
 import time
 
 import pytest
-from servers import s3
-from support.paths import ROOT, python_of
+from support.paths import ROOT
 from support.zcache import wait_for
 
 FILES = 400
@@ -89,7 +87,8 @@ data = Files()
 sampler = RandomSampler(data, generator=torch.Generator().manual_seed(7))
 plain = [list(sampler) for _ in range(2)]
 sampler = follow(RandomSampler(data, generator=torch.Generator().manual_seed(7)), data.paths, sys.argv[1])
-loader = DataLoader(data, sampler=sampler, batch_size=8, num_workers=4, worker_init_fn=wait_for_prefetch, timeout=120)
+loader = DataLoader(data, sampler=sampler, batch_size=8, num_workers=4, worker_init_fn=wait_for_prefetch, timeout=120,
+                    multiprocessing_context="fork")
 assert len(loader) == len(data) // 8
 for epoch in range(2):
     seen = [int(i) for batch in loader for i in batch[0]]
@@ -140,7 +139,7 @@ def test_resume(zc, photos, how):
     """A job that resumes in the middle of an epoch gets each remaining sample exactly once."""
     zc.mount(f"file://{photos}")
     script = os.path.join(ROOT, "tests/readers/resume.py")
-    r = subprocess.run([python_of("writers-full"), "-W", "ignore", script, how, zc.binary],
+    r = subprocess.run([sys.executable, "-W", "ignore", script, how, zc.binary],
                        capture_output=True, text=True, check=False, timeout=300,
                        env={**zc.env, "PYTHONPATH": os.path.join(ROOT, "python/src")})
     said = r.stdout + r.stderr
@@ -151,12 +150,11 @@ def test_resume(zc, photos, how):
 def test_loader_states_of_a_release(zc, photos, release):
     """States that were recorded with a released package resume with exactly the samples that were left."""
     zc.mount(f"file://{photos}")
-    [torchdata] = glob.glob(s3.CACHE + "/torchdata/lib/python3*/site-packages")
     script = os.path.join(ROOT, "tests/readers/loader_states.py")
     states = os.path.join(ROOT, f"tests/readers/loader_states/{release}.json.xz")
     r = subprocess.run([sys.executable, "-W", "ignore", script, "resume", states, zc.binary],
                        capture_output=True, text=True, check=False, timeout=300,
-                       env={**zc.env, "PYTHONPATH": f"{ROOT}/python/src:{torchdata}"})
+                       env={**zc.env, "PYTHONPATH": f"{ROOT}/python/src"})
     assert r.stdout == "ended\n", r.stdout + r.stderr
 
 

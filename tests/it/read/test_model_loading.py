@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import subprocess
+import sys
 import threading
 
 from servers.oddstore import OddStore, Pattern
@@ -20,7 +21,7 @@ WAYS = ["read-16", "read-64", "map", "map-down", "map-16", "tensors", "tensors-r
 
 def load(way, path):
     script = os.path.join(ROOT, "tests/readers/load.py")
-    r = subprocess.run(["/usr/bin/python3", script, way, path], check=True, capture_output=True, text=True)
+    r = subprocess.run([sys.executable, script, way, path], check=True, capture_output=True, text=True)
     return json.loads(r.stdout)
 
 

@@ -5,6 +5,7 @@ first epoch."""
 import json
 import os
 import subprocess
+import sys
 
 import pytest
 from servers.oddstore import OddStore
@@ -19,7 +20,7 @@ KINDS = ["buffered", "unbuffered", "reopened", "memmap", "memmap-anew", "lmdb", 
 @pytest.fixture(scope="module")
 def store(base):
     folder = os.path.join(base, "records")
-    subprocess.run(["/usr/bin/python3", READER, "make", folder, "--records", "600"], check=True)
+    subprocess.run([sys.executable, READER, "make", folder, "--records", "600"], check=True)
     objects = {}
     for path in files_below(folder):
         with open(os.path.join(folder, path), "rb") as f:
@@ -32,7 +33,7 @@ def epochs(store, mount, kind, *options):
     """Reads two epochs. Returns (the bytes that the store sent in the first, the requests that it received in the
     second)."""
     sent = store.sent
-    with subprocess.Popen(["/usr/bin/python3", READER, "read", kind, mount.path, "--pause", *options],
+    with subprocess.Popen([sys.executable, READER, "read", kind, mount.path, "--pause", *options],
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as reader:
         first = json.loads(reader.stdout.readline())
         wait_for(lambda: mount.status()["backend"]["in_flight"] == 0)  # read-ahead of the first epoch

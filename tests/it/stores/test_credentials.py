@@ -354,7 +354,7 @@ def test_fixed_addresses(setting, store):
                       f"c = s3.Versitygw({inner.folder!r}, port={inner.port}).client()\n"
                       "c.create_bucket(Bucket='bucket'); c.put_object(Bucket='bucket', Key='x', Body=b'1')\n"
                       "print('ready', flush=True); time.sleep(600)\n")
-            with subprocess.Popen([*prefix, "/usr/bin/python3", "-c", script], stdout=subprocess.PIPE,
+            with subprocess.Popen([*prefix, sys.executable, "-c", script], stdout=subprocess.PIPE,
                                   text=True) as servers:
                 try:
                     assert servers.stdout.readline() == "ready\n"

@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -177,7 +178,7 @@ def test_data_loaders_on_three_nodes_download_once_in_two_epochs(zc, source, fro
     data_set, cluster, requests = filled(source, files), Nodes(zc), []
     nodes = [cluster.start(i, data_set, "--metadata-ttl", "indefinite", server=front) for i in (1, 2, 3)]
     cluster.meet(*nodes)
-    command = ["/usr/bin/python3", os.path.join(ROOT, "tests/readers/epoch_torch.py"), "--pause", "--epochs", "2",
+    command = [sys.executable, os.path.join(ROOT, "tests/readers/epoch_torch.py"), "--pause", "--epochs", "2",
                "--workers", "2", "--manifest", manifest]
     with contextlib.ExitStack() as stack:
         loaders = [stack.enter_context(subprocess.Popen([*command, "--seed", str(10 * i), node.path], text=True,

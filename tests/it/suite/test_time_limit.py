@@ -39,7 +39,7 @@ def test_read(mount):
 
 def test_page_fault(mount):
     with open(mount.join("f"), "rb") as f, mmap.mmap(f.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
-        copy = os.memfd_create("copy")
+        copy = ctypes.CDLL(None).memfd_create(b"copy", 0)
         hang(mount.pid)
         # Like a slice, this keeps the interpreter lock. A slice would die of SIGBUS when the daemon is killed.
         ctypes.PyDLL(None).write(copy, ctypes.byref(ctypes.c_char.from_buffer(mapping)), len(mapping))
@@ -136,7 +136,7 @@ def test_the_reader_of_the_output_survives_the_limit(work):
     """With a process substitution, it is a child of the runner."""
     project = TinyProject(work, "@pytest.mark.timeout(1, func_only=True)\ndef test_it():\n    while True:\n"
                           "        pass\n")
-    _, lines = project.run("bash -c 'exec scripts/test exec /usr/bin/python3 -m pytest tests/it > >(cat)'")
+    _, lines = project.run("bash -c 'exec scripts/test exec python3 -m pytest tests/it > >(cat)'")
     assert " 1 failed " in lines[-1]
 
 

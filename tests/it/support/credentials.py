@@ -159,7 +159,7 @@ class Setting:
     def process(self):
         """A program with blanks and quotes in its arguments, and no shell between."""
         server = self.serve(aws.Container(self.issuer))
-        program = self.file("keys of mine", f"""#!/usr/bin/python3
+        program = self.file("keys of mine", f"""#!/usr/bin/env python3
 import json, sys, urllib.request
 assert sys.argv[1:] == ["two words", "$HOME", "a'b", "x;y", "`z`"], sys.argv
 d = json.load(urllib.request.urlopen("{server.url}{server.path}"))

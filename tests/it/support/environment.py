@@ -9,7 +9,6 @@ import contextlib
 import fnmatch
 import os
 import signal
-import site
 import sys
 from pathlib import Path
 
@@ -21,7 +20,7 @@ INHERITED = {
     "the tests' options": "ZCACHE ZCACHE_SANITIZED ZCACHE_IT_* ZCACHE_MODEL_* ZC_TEST_FULL ZC_SIM_* SIM_FIRST_FAILURE "
                           "ZCACHE_BENCH_DIR "
                           "FUZZ_SECONDS FUZZ_SEED KILLS *_KILLS CONTRACT_* DIFFERENTIAL_CASES HANDOVER_ROUNDS "
-                          "HDFS_ENTRIES HDFS_VERSION RACE_* RECORD_* RELEASE STRESS_SECONDS TORCH_PYTHON WRITE_STEPS",
+                          "HDFS_ENTRIES HDFS_VERSION RACE_* RECORD_* RELEASE STRESS_SECONDS WRITE_STEPS",
 }
 
 
@@ -40,12 +39,11 @@ def reset():
     os.umask(0o022)
     patterns = " ".join(INHERITED.values()).split()
     kept = {name: os.environ[name] for pattern in patterns for name in fnmatch.filter(os.environ, pattern)}
-    # PYTHONUSERBASE keeps the packages of `pip install --user`, which may include pytest.
     home = make_home()
-    # The compiler and meson of scripts/setup.
-    kept["PATH"] = os.pathsep.join(dict.fromkeys([f"{home.parent}/toolchain/bin", *os.get_exec_path()]))
-    fixed = {"HOME": str(home), "PYTHONUSERBASE": site.getuserbase(), "LANG": "C.UTF-8",
-             "AWS_EC2_METADATA_DISABLED": "true"}
+    # The tests' Python, and the compiler and meson of scripts/setup.
+    path = [str(Path(sys.executable).parent), f"{home.parent}/toolchain/bin", *os.get_exec_path()]
+    fixed = {"HOME": str(home), "LANG": "C.UTF-8", "AWS_EC2_METADATA_DISABLED": "true",
+             "PATH": os.pathsep.join(dict.fromkeys(path))}
     os.environ.clear()
     os.environ.update(kept | fixed)
 

@@ -13,6 +13,7 @@ Each line on standard input sets the limit to a number of seconds from then, or 
 guard lists the processes in the file that is its standard output. It locks that file until they have ended."""
 
 import contextlib
+import ctypes
 import fcntl
 import os
 import select
@@ -25,6 +26,9 @@ from pathlib import Path
 
 # A test that outlasts its limit is interrupted again in these intervals, and finally loses its runner.
 REPEAT_S, REPEATS = 20, 3
+# conda-forge's Python lacks these system calls. Their numbers are the same on all architectures.
+PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434
+LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class Guard:
@@ -96,7 +100,9 @@ class Processes:
 
     def __init__(self, runner, mark, network):
         self.runner, self.mark, self.network = runner, mark, network
-        self.pidfd = os.pidfd_open(runner)
+        self.pidfd = LIBC.syscall(PIDFD_OPEN, runner, 0)
+        if self.pidfd < 0:
+            raise OSError(ctypes.get_errno(), f"cannot watch the runner {runner}")
         # The runner may have inherited children, such as the `tee` of a shell's process substitution.
         self.spared = {runner, *(pid for pid, parent in _parents().items() if parent == runner and pid != os.getpid())}
 
@@ -128,8 +134,7 @@ class Processes:
         return list(ended.values())
 
     def signal_runner(self, number):
-        with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self.pidfd, number)
+        LIBC.syscall(PIDFD_SEND_SIGNAL, self.pidfd, number, None, 0)  # fails if the runner has exited
 
 
 def expire(processes, is_final):

@@ -12,6 +12,7 @@ import os
 import threading
 import time
 
+from support.libc import memfd_create
 from support.paths import helper_library
 
 TICK_S = 0.01
@@ -81,7 +82,7 @@ class IdleClock:
     """Follows the real clock, except inside a `with` block. Blocks may nest, also in different threads."""
 
     def __init__(self):
-        self.fd = os.memfd_create("idle-clock")
+        self.fd = memfd_create("idle-clock")
         os.ftruncate(self.fd, 16)
         self.state = memoryview(mmap.mmap(self.fd, 16)).cast("q")
         self.state[LIMIT] = NO_LIMIT

@@ -8,13 +8,14 @@ import mmap
 import os
 import random
 
+from support.libc import memfd_create
 from support.seeds import seed_or
 
 
 def read_mapping(mapping, start, length):
     """Copies from a mapping in a system call. A slice would keep Python's interpreter lock during a page fault, and
     so block a mock store in this process that has to supply the page."""
-    with open(os.memfd_create("copy"), "w+b", buffering=0) as copy, memoryview(mapping) as view:
+    with open(memfd_create("copy"), "w+b", buffering=0) as copy, memoryview(mapping) as view:
         copy.write(view[start:start + length])
         return os.pread(copy.fileno(), length, 0)
 

@@ -7,6 +7,7 @@ import os
 import pathlib
 import shlex
 import subprocess
+import sys
 
 from servers import s3
 
@@ -16,9 +17,9 @@ RUNS = os.path.realpath(os.environ.get("ZCACHE_IT_DIR") or os.path.join(s3.CACHE
 
 
 def cover(directory, source="-t tmpfs none", keep=()):
-    """Returns shell commands that mount `source` on a system directory. The tests' downloads, their working directories
-    and the directories in `keep` stay visible, if the user has put them below it."""
-    needed = map(os.path.realpath, [s3.CACHE, RUNS, *keep])
+    """Returns shell commands that mount `source` on a system directory. The tests' downloads, Python and working
+    directories and the directories in `keep` stay visible, if the user has put them below it."""
+    needed = map(os.path.realpath, [s3.CACHE, RUNS, sys.base_prefix, *keep])
     below = sorted({path for path in needed if path.startswith(directory + "/")})
     commands = f"mount {source} {shlex.quote(directory)}"
     for fd, path in enumerate(map(shlex.quote, below), 3):

@@ -14,6 +14,7 @@ importing torch takes seconds. The output has these lines:
 
 import hashlib
 import itertools
+import multiprocessing
 import os
 import pathlib
 import sys
@@ -80,4 +81,5 @@ def main():
 
 
 if __name__ == "__main__":
+    multiprocessing.set_start_method("fork")  # a fork server would import PyTorch again
     main()

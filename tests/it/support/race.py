@@ -438,7 +438,8 @@ class Play:
 
     def start(self, top: str) -> Connection:
         here, there = multiprocessing.Pipe()
-        multiprocessing.Process(target=serve, args=(there, self.disk_type(top)), daemon=True).start()
+        fork = multiprocessing.get_context("fork")
+        fork.Process(target=serve, args=(there, self.disk_type(top)), daemon=True).start()
         return here
 
     # ---- Generating calls

@@ -19,13 +19,13 @@ def environment(zc):
             "PATH": os.path.dirname(os.path.abspath(zc.binary)) + ":" + zc.env["PATH"], "OMP_NUM_THREADS": "1"}
 
 
-def run_ranks(zc, program, arguments, python=sys.executable):
+def run_ranks(zc, program, arguments):
     """Runs one rank for each list in `arguments`, with the variables that torchrun sets. Returns the JSON value on
     each rank's last line."""
     count = str(len(arguments))
     env = {**environment(zc), "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free_port()), "WORLD_SIZE": count,
            "LOCAL_WORLD_SIZE": count}
-    command = [python, os.path.join(ROOT, "tests/readers", program)]
+    command = [sys.executable, os.path.join(ROOT, "tests/readers", program)]
     with contextlib.ExitStack() as stack:
         ranks, outputs, logs = [], [], []
         for rank, words in enumerate(arguments):

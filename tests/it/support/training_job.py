@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import io
 import json
+import multiprocessing
 import os
 import pathlib
 import random
@@ -99,5 +100,6 @@ def _train():
 
 
 if __name__ == "__main__":
+    multiprocessing.set_start_method("fork")  # a fork server would import PyTorch again
     os.chdir(sys.argv[1])
     _train()

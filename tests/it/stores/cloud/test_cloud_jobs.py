@@ -5,6 +5,7 @@ upgrades."""
 import os
 import pathlib
 import subprocess
+import sys
 import urllib.request
 
 import pytest
@@ -17,7 +18,6 @@ from support.data import MIB, make_bytes
 from support.gateway import Gateway
 from support.kubelet import Node
 from support.loopback import Nodes
-from support.paths import python_of
 from support.upgrade import upgrade
 from support.zcache import wait_for
 
@@ -55,7 +55,7 @@ def cluster(zc, cloud):
 def test_torch_loads_its_checkpoint_after_a_remount(strict):
     for action in "save", "load":
         m = strict.mount("--writable")
-        subprocess.run(["/usr/bin/python3", "-c", SAVE, m, action], check=True)
+        subprocess.run([sys.executable, "-c", SAVE, m, action], check=True)
         assert m.umount().returncode == 0
     assert strict.bucket.keys("") == ["last.pt"]
 
@@ -63,7 +63,7 @@ def test_torch_loads_its_checkpoint_after_a_remount(strict):
 @pytest.mark.full
 @pytest.mark.usefixtures("idle_clock")
 def test_a_distributed_checkpoint_of_two_nodes_loads_after_a_remount(zc, work, strict):
-    command, mounts = [python_of("writers-full"), "-c", DISTRIBUTED], cluster(zc, strict)
+    command, mounts = [sys.executable, "-c", DISTRIBUTED], cluster(zc, strict)
     ranks = [subprocess.Popen([*command, m, str(rank), work + "/meet"], env={**zc.env, "GLOO_SOCKET_IFNAME": "lo"})
              for rank, m in enumerate(mounts)]
     assert [rank.wait() for rank in ranks] == [m.umount().returncode for m in mounts] == [0, 0]

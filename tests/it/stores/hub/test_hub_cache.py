@@ -13,7 +13,7 @@ from support.hub import contents, plant_commit
 from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.kubelet import Node
 from support.loopback import Nodes
-from support.paths import libraries_of, python_of
+from support.paths import libraries_of
 from support.planted_links import REFUSED, follow
 from support.upgrade import upgrade
 from support.zcache import settle, wait_for
@@ -33,7 +33,7 @@ for name, _, revision in (word.partition("@") for word in sys.argv[1:]):
 
 def find(zc, cache, *names):
     env = {"HOME": zc.work, "HF_HUB_CACHE": os.fspath(cache), "HF_HUB_OFFLINE": "1"}
-    return subprocess.check_output([python_of("hub-client"), "-c", FIND, *names], env=env, text=True).splitlines()
+    return subprocess.check_output([sys.executable, "-c", FIND, *names], env=env, text=True).splitlines()
 
 
 def layout(commit, files=FILES, refs=("main",)):
@@ -191,7 +191,7 @@ def test_run_sets_the_clients_variables(zc, hub):
         return r.stdout.strip(), "HF_HUB_CACHE" in r.stderr
 
     named, show = ["--hub-cache", SOURCE], ["sh", "-c", 'echo "$HF_HUB_CACHE,$HF_HUB_OFFLINE,$HF_HOME"']
-    assert run(named, python_of("hub-client"), "-c", FIND, NAME) == (f"{point}/{DIRECTORY}/snapshots/{commit}", False)
+    assert run(named, sys.executable, "-c", FIND, NAME) == (f"{point}/{DIRECTORY}/snapshots/{commit}", False)
     assert run(["--config", config], *show) == (f"{point}/hub,1,", False)
     assert run(named, *show, HF_HUB_CACHE=point + "/", HF_HUB_OFFLINE="0") == (f"{point}/,0,", False)
     assert run(named, *show, HF_HUB_CACHE="/elsewhere") == (f"{point},1,", True)
@@ -209,7 +209,7 @@ def test_transformers_4_loads_the_mounted_commit_despite_the_users_own_cache(zc,
     own = pathlib.Path(zc.work, "own")
     plant_commit(own / "huggingface/hub", NAME, dict.fromkeys(FILES, b"another commit"))
     value = own / {"XDG_CACHE_HOME": "", "HF_HOME": "huggingface"}.get(variable, "huggingface/hub")
-    env = {"HF_ENDPOINT": hub.url, "PYTHONPATH": libraries_of("examples"), "USE_TORCH": "0", variable: str(value)}
+    env = {"HF_ENDPOINT": hub.url, "PYTHONPATH": libraries_of("transformers-4"), "USE_TORCH": "0", variable: str(value)}
     job = [sys.executable, "-c", f"from transformers.utils import *; print(cached_file('{NAME}', 'config.json'))"]
     assert subprocess.check_output(job, env=env | {"HF_HUB_OFFLINE": "1"}, text=True).startswith(str(own))
     point, cache = zc.place()

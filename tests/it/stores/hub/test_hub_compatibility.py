@@ -4,12 +4,12 @@
 import json
 import pathlib
 import subprocess
+import sys
 
 import pytest
 from servers.foreign import FOREIGN, JSON, Foreign
 from servers.hub import Hub, list_tree
 from support.hub import client_env, contents, hub_error, redirect_to
-from support.paths import python_of
 
 FILES = {"config.json": b"{}", "dir/model.bin": b"weights"}
 DOWNLOAD = """
@@ -37,7 +37,7 @@ def assert_both_read(zc, server, names, **variables):
     m = zc.mount([f"/{i}=hf://{name}" for i, name in enumerate(names)], server=server,
                  env={name: value for name, value in env.items() if name.startswith("HF_")})
     mounted = {name: contents(m.join(str(i))) for i, name in enumerate(names)}
-    paths = subprocess.check_output([python_of("hub-client"), "-c", DOWNLOAD, *names], env=env, text=True).splitlines()
+    paths = subprocess.check_output([sys.executable, "-c", DOWNLOAD, *names], env=env, text=True).splitlines()
     assert mounted == dict(zip(names, map(contents, paths), strict=True)) == dict.fromkeys(names, FILES)
 
 

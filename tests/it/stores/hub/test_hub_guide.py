@@ -1,18 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """The commands, volumes and error messages of docs/guide/hub.md, against the mock of the Hub."""
 
-import os
 import pathlib
 import re
 import shlex
 import subprocess
+import sys
 
 import pytest
 from servers.hub import Hub
 from support.guides import code_blocks
 from support.hub import rate_limit, redirect_to
 from support.kubelet import Node
-from support.paths import ROOT, python_of
+from support.paths import ROOT
 
 PAGE = pathlib.Path(ROOT, "docs/guide/hub.md").read_text(encoding="utf-8")
 FILES = {"config.json": b"{}", "model.safetensors": b"weights"}
@@ -39,8 +39,7 @@ def test_each_command_succeeds(zc, hub, work, monkeypatch):
             assert m.read("config.json") == b"{}"
         elif words[:2] == ["zcache", "run"]:
             pathlib.Path("app.py").write_text(APP)
-            path = os.path.dirname(python_of("hub-client")) + ":" + zc.env["PATH"]
-            env = {"HF_ENDPOINT": hub.url, "PATH": path, "ZCACHE_CACHE_DIR": zc.place()[1]}
+            env = {"HF_ENDPOINT": hub.url, "ZCACHE_CACHE_DIR": zc.place()[1]}
             assert zc.ok(*words[1:], env=env).stdout == f"{work}/hub/models--openai-community--gpt2\n"
         elif words[0] == "zcache":
             zc.ok(*words[1:], env=hub.env())
@@ -77,6 +76,6 @@ def test_each_listed_error_has_the_quoted_message(zc, hub):
 def test_the_shared_cache_of_the_model_serving_guide_does_not_contain_the_token(work):
     [export] = re.findall(r"^export .*", pathlib.Path(ROOT, "docs/guide/model-serving.md").read_text("utf-8"), re.M)
     script = "from huggingface_hub.constants import *; print(HF_HUB_CACHE, HF_TOKEN_PATH, HF_STORED_TOKENS_PATH)"
-    paths = subprocess.check_output(["/bin/sh", "-c", export + '; "$0" -c "$1"', python_of("hub-client"), script],
+    paths = subprocess.check_output(["/bin/sh", "-c", export + '; "$0" -c "$1"', sys.executable, script],
                                     env={"HOME": work}, text=True).split()
     assert [path.startswith("/mnt/hub/") for path in paths] == [True, False, False]

@@ -50,7 +50,7 @@ FREE_KIB = [0, 64, 600, 4096]  # no file fits; no write does; a journal does; th
 FULL_CACHE_BYTES = 12 * MIB
 RUNS_AT_ONCE = 8  # most of them wait for a timeout
 SHORT_TIMEOUTS = ["--read-timeout", "1s", "--write-timeout", "1s"]
-PRELUDE = f'careless() {{ /usr/bin/python3 -IS {JOBS}/careless.py "$@"; }}; cd "$1"; '
+PRELUDE = f'careless() {{ python3 -IS {JOBS}/careless.py "$@"; }}; cd "$1"; '
 
 
 class FaultCase(NamedTuple):

@@ -23,7 +23,7 @@ from servers.s3 import BIN
 from support.data import MIB
 from support.guides import Guide
 from support.machine import require
-from support.paths import ROOT, libraries_of, python_of
+from support.paths import ROOT
 from support.recorded_bucket import BUSY, DENIED, recorded_bucket  # noqa: F401
 from support.releases import RELEASE_0_9, release_files
 from support.zcache import HANG_S, wait_for
@@ -672,13 +672,10 @@ assert all(map(torch.equal, restored.state_dict().values(), model.state_dict().v
 """
 
 
-@pytest.mark.parametrize("pytorch", ["debian", pytest.param("current", marks=pytest.mark.full)])
-def test_the_guides_safetensors_save_returns_while_the_store_is_silent(bucket, pytorch):
+def test_the_guides_safetensors_save_returns_while_the_store_is_silent(bucket):
     [recipe] = [block for block in Guide("saving").blocks("python") if "safetensors" in block]
-    python, libraries = (sys.executable, [libraries_of("examples")]) if pytorch == "debian" else (
-        python_of("writers-full"), [])
-    env = {"PYTHONPATH": ":".join([str(SOURCE.parents[1]), *libraries])}
-    command = [python, "-Bc", TIED_MODEL + recipe + RESTORE, Path(bucket.mount(), "run")]
+    env = {"PYTHONPATH": SOURCE.parents[1]}
+    command = [sys.executable, "-Bc", TIED_MODEL + recipe + RESTORE, Path(bucket.mount(), "run")]
     with silent_uploads(bucket) as arrived:
         job = subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True)
         wait_for(lambda: arrived.is_set() or job.poll() is not None, 600)

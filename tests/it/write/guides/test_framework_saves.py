@@ -65,7 +65,8 @@ def job(request, tmp_path_factory):
     assert all(code in PROGRAM.read_text("utf-8") for code in re.findall("`(.*?)`", setting))
     home = tmp_path_factory.mktemp("home")
     env = {"PATH": os.defpath, "HOME": home, "HF_HUB_OFFLINE": "1", "JAX_PLATFORMS": "cpu", "OMP_NUM_THREADS": "1"}
-    with subprocess.Popen([python_of("arrays" if title == "orbax" else "writers-full"), PROGRAM, NAMES[title]],
+    python = python_of({"orbax": "arrays", "Keras": "tensorflow"}.get(title, "tests"))
+    with subprocess.Popen([python, PROGRAM, NAMES[title]],
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env, cwd=home) as process:
         yield Job(process, title, options, reporter)
         process.kill()

@@ -152,7 +152,7 @@ def test_the_input_stays_if_a_parent_ignores_the_rejection_of_its_childs_output(
     m = bucket.mount()
     with rejecting(bucket, m, "out/rows"):
         script = "import subprocess; subprocess.run(['sort', 'in/rows'], stdout=open('out/rows', 'w'), check=True)"
-        shell(m, f'{sys.executable} -c "{script}"')
+        shell(m, f'python3 -c "{script}"')
         assert held_back(m, ["in/rows"]) == ["in/rows"]
 
 

@@ -110,7 +110,7 @@ def cases():
         yield pytest.param(share, state, change, marks=[] if in_gate else [pytest.mark.nightly])
 
 
-@pytest.mark.parametrize(("share", "state", "change"), cases())
+@pytest.mark.parametrize(("share", "state", "change"), list(cases()))
 def test_a_change_does_not_depend_on_what_is_cached(zc, source, share, state, change):
     place, old = source.place(), archive_of(int(share * CACHE))
     place.put("a.zip", old)

@@ -108,7 +108,7 @@ def test_open_logs_reach_the_store_and_partial_checkpoints_do_not(zc, source, fo
     checkpoints = [f"{directory}/{name}" for directory in ("old", "new") for name in formats]
     place.fill(lambda _: old | {name: b"" for name in LOGGERS if "empty" in name})
     m = place.mount(zc, "--writable")
-    env = {**os.environ, "PY": f"{sys.executable} -E -S", "HOLD": "import signal; signal.pause()"}
+    env = {**os.environ, "PY": "python3 -E -S", "HOLD": "import signal; signal.pause()"}
 
     def start_scripts(scripts):
         for name, script in scripts.items():

@@ -4,6 +4,7 @@
 import contextlib
 import os
 import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -122,7 +123,7 @@ def removal_held_in(zc, bucket, m, step):
     """Removes /a with a denied shard and its marker. Once the path is gone, the store holds the requests of `step`
     during the block. The marker is left behind before the abort, and the shard after it."""
     held, released = threading.Event(), threading.Event()
-    subprocess.run(["/usr/bin/python3", "-c", KILLED_WRITER, m.join("a/fragment")], check=False)
+    subprocess.run([sys.executable, "-c", KILLED_WRITER, m.join("a/fragment")], check=False)
     assert len(quarantined_files(m)) == 1
     bucket.rejections["run/shard"] = DENIED
     save_by_rename(m.join("a/run/shard"), b"shard")
@@ -285,7 +286,7 @@ def test_a_removal_completes_a_retry_that_begins_after_its_drain(zc, bucket, idl
     source = f"/a=s3://{bucket.name}"
     m = zc.mount([source], "--writable", "--write-back", server=bucket.proxy)
     # After its drain, the removal compares each fragment with the store. A held response gives the retry its time.
-    subprocess.run(["/usr/bin/python3", "-c", KILLED_WRITER, m.join("a/fragment")], check=False)
+    subprocess.run([sys.executable, "-c", KILLED_WRITER, m.join("a/fragment")], check=False)
     assert len(quarantined_files(m)) == 1
     comparing, uploading, released = (threading.Event() for _ in range(3))
 

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 import urllib.parse
 from pathlib import Path
 
@@ -214,7 +215,7 @@ def test_the_advice_drops_a_fragment_that_exceeds_the_cache(bucket, mounted):
     if mounted:
         scene.put("large", OLD)
         script = "import os, sys; f = open(sys.argv[1], 'wb', 0); f.write(bytes(80 << 20)); os.kill(os.getpid(), 9)"
-        subprocess.run(["/usr/bin/python3", "-c", script, scene.m.join("large")], check=False)
+        subprocess.run([sys.executable, "-c", script, scene.m.join("large")], check=False)
         scene.wait_for_failure("large")
         scene.states.append(("large", "incomplete"))  # the mount keeps its unfinished upload
     else:

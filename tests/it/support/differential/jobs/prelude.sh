@@ -37,5 +37,5 @@ $(sqlite_stop)
 }
 
 run_c() { exec "$HELPERS/stdio_jobs" "$1"; }
-run_python() { exec /usr/bin/python3 -IS "$JOBS/python_jobs.py" "$1"; }
+run_python() { exec python3 -IS "$JOBS/python_jobs.py" "$1"; }
 run_java() { exec java -Xint -XX:+UseSerialGC -XX:-UsePerfData Jobs "$1"; }

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The Python package on the newest Python, where every warning is an error. Most other tests use Debian's Python."""
+"""The Python package on the oldest Python that it supports and on the latest, where every warning is an error."""
 
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -19,7 +20,6 @@ def cached_files(mount):
     return json.loads(subprocess.check_output(["zcache", "status", "--json", mount]))["cache"]["complete"]
 
 if __name__ == "__main__":
-    assert sys.version_info >= (3, 15), sys.version
     mount = pathlib.Path(sys.argv[1])
     paths = [mount / f"data/{number}" for number in range(3)]
     sampler = zcache.follow([2, 0, 1], paths)
@@ -35,21 +35,35 @@ if __name__ == "__main__":
 """
 
 
-def test_a_job_prefetches_its_samples_and_saves_checkpoints(zc, stores, new_bucket):
+def oldest_release():
+    [required] = {tomllib.loads(Path(ROOT, top, "pyproject.toml").read_text("utf-8"))["project"]["requires-python"]
+                  for top in (".", "python")}
+    return required.removeprefix(">=")
+
+
+@pytest.fixture(params=[("oldest", oldest_release()), ("writers", "3.15")], ids=["oldest", "latest"])
+def python(request):
+    environment_name, release = request.param
+    path = python_of(environment_name)
+    assert subprocess.check_output([path, "--version"], text=True).startswith(f"Python {release}.")
+    return path
+
+
+def test_a_job_prefetches_its_samples_and_saves_checkpoints(zc, stores, new_bucket, python):
     store = stores.get("versitygw")
     bucket = new_bucket(store, {f"data/{number}": b"%d" % number for number in range(3)})
     store.client().put_object(Bucket=bucket, Key="run/checkpoint-000000009.pt.tmp.1", Body=b"interrupted")
     mount = zc.mount(f"s3://{bucket}", "--writable", "--prefetch", "off", server=store)
     job = Path(zc.work, "job.py")
     job.write_text(JOB)
-    output = subprocess.check_output([python_of("writers"), "-W", "error", job, mount.path], text=True,
+    output = subprocess.check_output([python, "-W", "error", job, mount.path], text=True,
                                      env={**environment(zc), "TMPDIR": "/var/tmp"})  # short enough for a socket
     assert output == "checkpoint-000000003.pt\n"
     assert store.client().get_object(Bucket=bucket, Key="run/checkpoint-000000003.pt")["Body"].read() == b"201" * 3
     assert not list(Path(mount.path, "run").glob("*.tmp.*"))
 
 
-def test_the_package_and_the_examples_compile():
+def test_the_package_and_the_examples_compile(python):
     files = [*Path(ROOT, "python/src").rglob("*.py"), *Path(ROOT, "examples").glob("*.py"), Path(ROOT, "examples/demo")]
     program = "import pathlib, sys\nfor path in sys.argv[1:]: compile(pathlib.Path(path).read_bytes(), path, 'exec')"
-    subprocess.run([python_of("writers"), "-W", "error", "-c", program, *files], check=True)
+    subprocess.run([python, "-W", "error", "-c", program, *files], check=True)
