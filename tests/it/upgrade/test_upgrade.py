@@ -20,6 +20,8 @@ from support.upgrade import FILES, FORMAT, Hdfs, at_word, fill, gone, job, progr
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.spread
+
 MIB = 1 << 20
 
 

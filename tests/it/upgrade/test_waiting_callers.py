@@ -15,6 +15,8 @@ from support.outage import CALLS, LOGS, NEW, OLD, outage  # noqa: F401
 from support.upgrade import at_word, gone, upgrade
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.waits
+
 
 @contextlib.contextmanager
 def live_upgrade(outage):

@@ -35,7 +35,7 @@ from support.seeds import seed_or, seeds_or
 from support.sources import Source
 from support.zcache import Zcache
 
-pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.waits]
 
 # The cases that releases have failed. The gate always runs them.
 REGRESSIONS = """
@@ -173,6 +173,7 @@ def test_restarts_in_a_volume_differ_only_as_accepted(zc, stores, reference):
     assert len(cases) == 3 and faults(run_cases(zc, stores, reference, cases, "volume")) == []
 
 
+@pytest.mark.spread
 @pytest.mark.full
 @pytest.mark.parametrize("cases", batches(chosen(CASES), lambda case: f"{case.mode}-{case.store}-{case.ending}"))
 def test_all_restarts_differ_only_as_accepted_and_the_release_is_no_better(zc, stores, reference, cases):
@@ -205,6 +206,7 @@ def excess_requests(outcomes, earlier):
             for kind, count in ours.items() if count > theirs[kind] * REQUEST_MARGIN]
 
 
+@pytest.mark.spread
 @pytest.mark.full
 @pytest.mark.parametrize("cases", batches(chosen(NEIGHBOUR_CASES), lambda case: f"{case.mode}-{case.neighbour}"))
 def test_all_neighbours_interfere_only_as_accepted_and_the_release_is_no_better(zc, stores, reference, cases):
