@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""lockstep_epoch.py TORCHDATA BATCHES: one rank of a job that prints the steps of zcache.in_lockstep for several
+"""lockstep_epoch.py BATCHES: one rank of a job that prints the steps of zcache.in_lockstep for several
 loaders, each of which has the letters BATCHES, and the records in the states of one."""
 
 import json
@@ -7,13 +7,12 @@ import sys
 
 import torch.distributed as dist
 
-sys.path.append(sys.argv[1])
 from lockstep_loaders import Stream
 from torchdata.stateful_dataloader import StatefulDataLoader
 from zcache import in_lockstep
 
 dist.init_process_group("gloo")
-batches = sys.argv[2]
+batches = sys.argv[1]
 loader, validation = (StatefulDataLoader(batches, batch_size=None) for _ in range(2))
 next(iter(validation))
 validation.load_state_dict(state := validation.state_dict())

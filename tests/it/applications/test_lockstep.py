@@ -9,7 +9,7 @@ import random
 import sys
 
 import pytest
-from support.paths import ROOT, libraries_of, python_of
+from support.paths import ROOT, libraries_of
 from support.ranks import run_ranks
 from support.releases import RELEASE_0_9, RELEASE_0_10, release_files
 
@@ -76,31 +76,23 @@ FRAMEWORKS = {
 }
 
 
-def interpreter(pytorch):
-    """Returns a Python, and the directories of the libraries that it lacks."""
-    if pytorch == "debian":
-        return sys.executable, [libraries_of("torchdata"), libraries_of("examples")]
-    return python_of("writers-full"), [libraries_of("datasets")]
-
-
-def parts(name, pytorch, expected, mark, count):
+def parts(name, expected, mark, count, libraries=()):
     """Divides a table, so that each part meets the time limit on a busy machine."""
-    return [pytest.param(pytorch, dict(list(expected.items())[part::count]), id=f"{name}-{part}", marks=mark)
+    return [pytest.param(libraries, dict(list(expected.items())[part::count]), id=f"{name}-{part}", marks=mark)
             for part in range(count)]
 
 
-@pytest.mark.parametrize(("pytorch", "expected"), [
-    pytest.param("debian", QUICK, id="quick", marks=pytest.mark.in_gate),
-    *parts("debian", "debian", GRID, pytest.mark.nightly, 3), *parts("current", "current", GRID, pytest.mark.full, 3),
-    *parts("workers", "current", WORKERS, pytest.mark.full, 3),
-    *parts("frameworks", "current", FRAMEWORKS, pytest.mark.full, 2)])
-def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one_or_is_refused(zc, pytorch, expected):
-    python, libraries = interpreter(pytorch)
+@pytest.mark.parametrize(("libraries", "expected"), [
+    pytest.param([], QUICK, id="quick", marks=pytest.mark.in_gate),
+    *parts("grid", GRID, pytest.mark.nightly, 3), *parts("workers", WORKERS, pytest.mark.full, 3, ["datasets"]),
+    *parts("frameworks", FRAMEWORKS, pytest.mark.full, 2, ["datasets"])])
+def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one_or_is_refused(zc, libraries, expected):
+    libraries = list(map(libraries_of, libraries))
     releases = {version: release_files(commit, "python/src", zc.work)
                 for version, commit in [("0.9", RELEASE_0_9), ("0.10", RELEASE_0_10)]}
     settings = json.dumps({"libraries": libraries, "releases": releases, "cases": list(expected)})
     wrong = {}
-    for rank, results in enumerate(run_ranks(zc, "lockstep_resume.py", [[settings]] * 3, python)):
+    for rank, results in enumerate(run_ranks(zc, "lockstep_resume.py", [[settings]] * 3)):
         for case, outcomes in results.items():
             kinds = {next((kind for kind in expected[case] if kind in outcome), outcome) for outcome in outcomes}
             if kinds != expected[case]:
@@ -110,14 +102,14 @@ def test_a_run_that_resumes_after_any_step_equals_the_uninterrupted_one_or_is_re
 
 @pytest.mark.full
 def test_an_epoch_leaves_accelerate_outside_its_loader(zc):
-    for results in run_ranks(zc, "lockstep_accelerate.py", [[]] * 2, python_of("writers-full")):
+    for results in run_ranks(zc, "lockstep_accelerate.py", [[]] * 2):
         assert results == [{"steps": 3, "in_dataloader": False, "iteration": epoch} for epoch in (1, 2)]
 
 
 @pytest.mark.nightly
 def test_an_idle_rank_repeats_its_data_and_records_that_in_its_state(zc):
     """A weight of 0 does not stop the running statistics of batch normalization, so it repeats more than one batch."""
-    short, long = run_ranks(zc, "lockstep_epoch.py", [[libraries_of("torchdata"), data] for data in ("ab", "cdefg")])
+    short, long = run_ranks(zc, "lockstep_epoch.py", [["ab"], ["cdefg"]])
     for loader, batches in ("list", "ababa"), ("iterator", "abbbb"), ("generator on rank 0", "abbbb"):
         assert short[loader] == list(map(list, zip(batches, [1, 1, 0, 0, 0])))
         assert long[loader] == list(map(list, zip("cdefg", [1, 1, 2, 2, 2])))

@@ -20,6 +20,7 @@ from pathlib import Path
 import pytest
 from support.handover import each
 from support.handover_scenes import OBJECTS, SCENE, UPLOAD, bucket, fields, load, record, record_files  # noqa: F401
+from support.libc import memfd_create
 from support.paths import ROOT
 from support.upgrade import FILES, FORMAT, fill, gone, job, readers
 from support.zcache import wait_for
@@ -61,7 +62,7 @@ def test_recorded_fields_keep_their_paths_and_types(zc, work):
 
 
 def memory_file(stack, data):
-    fd = os.memfd_create("state")
+    fd = memfd_create("state")
     stack.callback(os.close, fd)
     os.write(fd, data)
     return fd
