@@ -93,9 +93,11 @@ struct vfs_order *vfs_order_new(void);
 void vfs_order_unref(struct vfs_order *o); /* o may be NULL */
 /* Returns a reference to the order of all current entries, or NULL without memory. */
 struct vfs_order *vfs_order_all(struct vfs_dir *d);
-/* Returns a new order with the names of a finished listing and those that only the table has, or NULL
- * without memory. */
-struct vfs_order *vfs_order_extend(struct vfs_dir *d, const struct vfs_order *listed);
+/* Returns a new order with the live entries, and with those gone entries of a finished listing that
+ * `keeps` selects. NULL without memory. */
+typedef bool vfs_order_keeps_fn(struct vfs_dir *d, uint32_t place);
+struct vfs_order *vfs_order_extend(struct vfs_dir *d, const struct vfs_order *listed,
+                                   vfs_order_keeps_fn *keeps);
 /* Appends an entry that the current listing has returned to d->partial_order. 0 or -ENOMEM. */
 int vfs_order_append(struct vfs_dir *d, uint32_t place);
 /* Removes a file from d->partial_order again, because a directory of the same name hides it. */

@@ -74,6 +74,13 @@ void zc_vfs_closedir(struct zc_dirh *dh)
     free(dh);
 }
 
+/* Returns true if the entry's version is out of date, and its successor is not known yet. */
+static bool dirh_awaits_successor(struct vfs_dir *d, uint32_t place)
+{
+    const struct vfs_entry *e = &d->entries[place];
+    return e->flags & VFS_STALE && vfs_dir_find(d, vfs_entry_text(d, e)) == UINT32_MAX;
+}
+
 /* The store's pages lack the names of this mount's unfinished work, so readdir then waits for the end
  * of the listing, and adds them from the table. Returns 0, -EAGAIN or -ENOMEM. */
 static int dirh_add_own(struct zc_dirh *dh)
@@ -83,7 +90,7 @@ static int dirh_add_own(struct zc_dirh *dh)
         return 0;
     if (dh->order->growing)
         return -EAGAIN;
-    struct vfs_order *o = vfs_order_extend(dh->d, dh->order);
+    struct vfs_order *o = vfs_order_extend(dh->d, dh->order, dirh_awaits_successor);
     if (!o)
         return -ENOMEM;
     vfs_order_unref(dh->order);

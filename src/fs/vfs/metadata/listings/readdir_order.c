@@ -117,15 +117,9 @@ static uint32_t *order_missing(struct vfs_dir *d, const struct vfs_order *o, uin
     return rest;
 }
 
-/* Returns true if the entry's version is out of date, and its successor is not known yet. */
-static bool order_awaits_successor(struct vfs_dir *d, const struct vfs_entry *e)
-{
-    return e->flags & VFS_STALE && vfs_dir_find(d, vfs_entry_text(d, e)) == UINT32_MAX;
-}
-
 /* Builds a new order from the live entries of `old` and the entries that it lacks. */
 static struct vfs_order *order_merge(struct vfs_dir *d, const struct vfs_order *old,
-                                     bool keeps_stale)
+                                     vfs_order_keeps_fn *keeps)
 {
     struct vfs_order *o = vfs_order_new();
     uint32_t n, k = 0;
@@ -133,8 +127,7 @@ static struct vfs_order *order_merge(struct vfs_dir *d, const struct vfs_order *
     int r = rest ? 0 : -ENOMEM;
     for (uint32_t at = 0; old && at < old->n && r == 0; at++) {
         uint32_t i = vfs_order_place(old, at);
-        if (i == VFS_NO_INDEX || (d->entries[i].flags & VFS_GONE &&
-                                  !(keeps_stale && order_awaits_successor(d, &d->entries[i]))))
+        if (i == VFS_NO_INDEX || (d->entries[i].flags & VFS_GONE && !(keeps && keeps(d, i))))
             continue;
         while (k < n && r == 0 && order_compare(d, rest[k], i) < 0)
             r = order_push(o, rest[k++]);
@@ -154,7 +147,7 @@ struct vfs_order *vfs_order_all(struct vfs_dir *d)
 {
     zc_assert_locked(&d->lock);
     if (!d->order || d->disordered) {
-        struct vfs_order *o = order_merge(d, d->order, false);
+        struct vfs_order *o = order_merge(d, d->order, NULL);
         if (!o)
             return NULL;
         vfs_order_unref(d->order);
@@ -165,10 +158,11 @@ struct vfs_order *vfs_order_all(struct vfs_dir *d)
     return d->order;
 }
 
-struct vfs_order *vfs_order_extend(struct vfs_dir *d, const struct vfs_order *listed)
+struct vfs_order *vfs_order_extend(struct vfs_dir *d, const struct vfs_order *listed,
+                                   vfs_order_keeps_fn *keeps)
 {
     zc_assert_locked(&d->lock);
-    return order_merge(d, listed, true);
+    return order_merge(d, listed, keeps);
 }
 
 /* ------------------------------------------------------------------ the order of a listing in
