@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Records the handover states of this build for test_handover_format.py. It is not part of the suite:
 
-    RECORD_HANDOVER=handover_states/NAME /usr/bin/python3 -m pytest record_handover_states.py
+    RECORD_HANDOVER=handover_states/NAME pytest record_handover_states.py
 
 Together the scenes must have every field. Some catch the daemon in a short phase, so record on an idle machine."""
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Every JSON field that a release printed is still there, with the same type. To add the fields of a release:
 
-    RECORD_FIELDS=1 ZCACHE=/path/to/released/zcache /usr/bin/python3 -m pytest upgrade/test_json_fields.py"""
+    RECORD_FIELDS=1 ZCACHE=/path/to/released/zcache pytest upgrade/test_json_fields.py"""
 
 import json
 import lzma
