@@ -73,6 +73,7 @@ bool zc_percent_decode_strict(char *s)
     size_t n = strlen(s), escapes = 0;
     for (const char *c = s; (c = strchr(c, '%')); c++)
         escapes++;
-    s[zc_percent_decode(s, n)] = '\0';
-    return strlen(s) + 2 * escapes == n; /* each valid escape saves two bytes */
+    size_t length = zc_percent_decode(s, n);
+    s[length] = '\0';
+    return length + 2 * escapes == n && strlen(s) == length; /* a valid escape saves two bytes */
 }

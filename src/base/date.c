@@ -54,15 +54,24 @@ static bool date_iso(const char *s, size_t n, struct tm *tm, int64_t *fraction_n
            date_time_of_day(s + 11, tm);
 }
 
+/* Returns the days since 1970-01-01. timegm does not serve, because it counts leap seconds in a time
+ * zone such as right/UTC, and a time can be part of a file's version. */
+static int64_t date_days(int year, int month, int day)
+{
+    static const int before_month[] = {0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334};
+    int last = month > 2 ? year : year - 1; /* the last year whose February is over */
+    int leap_days = last / 4 - last / 100 + last / 400 - (1969 / 4 - 1969 / 100 + 1969 / 400);
+    return (year - 1970) * 365 + leap_days + before_month[month - 1] + day - 1;
+}
+
 int zc_date_parse(const char *s, size_t n, int64_t *ns)
 {
     struct tm tm = {0};
     int64_t fraction_ns = 0;
     if (!date_http(s, n, &tm) && !date_iso(s, n, &tm, &fraction_ns))
         return -EINVAL;
-    tm.tm_year -= 1900;
-    tm.tm_mon -= 1;
-    *ns = timegm(&tm) * ZC_NS_PER_S + fraction_ns;
+    int64_t hours = date_days(tm.tm_year, tm.tm_mon, tm.tm_mday) * 24 + tm.tm_hour;
+    *ns = ((hours * 60 + tm.tm_min) * 60 + tm.tm_sec) * ZC_NS_PER_S + fraction_ns;
     return 0;
 }
 

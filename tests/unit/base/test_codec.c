@@ -65,9 +65,10 @@ static void test_invalid_percent_escapes_are_kept_or_rejected(void **state)
         const char *text, *decoded;
         bool valid;
     } rows[] = {
-        {"", "", true},        {"a+%2f%2F", "a+//", true}, {"%2541", "%41", true},
-        {"%", "%", false},     {"a%4", "a%4", false},      {"%4g%41", "%4gA", false},
-        {"%%41", "%A", false}, {"a%00", "a", false},
+        {"", "", true},          {"a+%2f%2F", "a+//", true}, {"%2541", "%41", true},
+        {"%", "%", false},       {"a%4", "a%4", false},      {"%4g%41", "%4gA", false},
+        {"%%41", "%A", false},   {"a%00", "a", false},       {"a%00%", "a", false},
+        {"%a%00b", "%a", false},
     };
     for (size_t i = 0; i < ZC_ARRAY_SIZE(rows); i++) {
         zc_autofree char *lenient = strdup(rows[i].text), *strict = strdup(rows[i].text);

@@ -268,14 +268,37 @@ static void errors(void **state)
     assert_int_equal(strlen(e.message), sizeof(e.message) - 1);
 }
 
+static void test_dates_agree_with_the_calendar_in_a_zone_with_leap_seconds(void **state)
+{
+    for (time_t t = 0; t < (time_t)290 * 365 * 86400; t += 86400 * 5 + 3661) {
+        char text[32];
+        struct tm tm;
+        int64_t ns;
+        setenv("TZ", "UTC0", 1);
+        tzset();
+        strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&t, &tm));
+        setenv("TZ", "right/UTC", 1);
+        tzset();
+        assert_int_equal(zc_date_parse(text, strlen(text), &ns), 0);
+        assert_int_equal(ns, t * ZC_NS_PER_S);
+    }
+    unsetenv("TZ");
+    tzset();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(dates),  cmocka_unit_test(dates_ignore_the_local_time_zone),
-        cmocka_unit_test(ranges), cmocka_unit_test(versions),
-        cmocka_unit_test(names),  cmocka_unit_test(escapes),
-        cmocka_unit_test(lists),  cmocka_unit_test(lists_that_are_none),
+        cmocka_unit_test(dates),
+        cmocka_unit_test(dates_ignore_the_local_time_zone),
+        cmocka_unit_test(ranges),
+        cmocka_unit_test(versions),
+        cmocka_unit_test(names),
+        cmocka_unit_test(escapes),
+        cmocka_unit_test(lists),
+        cmocka_unit_test(lists_that_are_none),
         cmocka_unit_test(errors),
+        cmocka_unit_test(test_dates_agree_with_the_calendar_in_a_zone_with_leap_seconds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
