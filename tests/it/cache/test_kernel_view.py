@@ -485,6 +485,14 @@ def test_layers_lose_their_files_but_stay_until_their_last_user_leaves(zc, work,
     assert not list(Path(m.cache).glob("*/zcache-view*"))
 
 
+def test_a_deleted_guard_is_restored_after_an_upgrade(zc, work):
+    m, _ = mount(zc, "whole", fill(work, FILES)[0])
+    upgrade(m)
+    guard = Path(m.view() + ".guard")
+    guard.unlink()
+    wait_for(guard.is_symlink, message="the guard was not restored")
+
+
 def test_layers_without_a_guard_are_not_deleted(zc, work):
     """A killed daemon of a release before 0.5.0 has left such layers."""
     m, data = mount(zc, "whole", fill(work, FILES)[0])
