@@ -189,7 +189,10 @@ long = ['peer', 'peer_server', 'member', 'ring_sim', 'policy', 'cache_reopen', '
 idle_clock_wraps = ['-Wl,--wrap=clock_gettime,--wrap=pthread_cond_timedwait,--wrap=usleep']
 # Optimizing the test cases and linking them with the default linker would take longer than running them.
 unoptimized = get_option('b_sanitize') == 'none' ? ['optimization=0'] : []
-fast_linker = cc.get_supported_link_arguments('-fuse-ld=gold')
+fast_linker = []
+if get_option('b_sanitize') == 'none' # gold cannot link clang's sanitizers
+  fast_linker = cc.get_supported_link_arguments('-fuse-ld=gold')
+endif
 
 shared = {} # what several tests have beside them is compiled once
 
