@@ -80,8 +80,8 @@ def bucket(stores, tree):
 
 def test_a_name_that_is_no_utf_8(doctor, work):
     f = doctor("file://" + work + "/caf\udce9")
-    assert f.status == 1 and "caf?" in f.doc["source"]
-    assert all(s["text"] for s in f.steps) and any("caf?" in s["text"] for s in f.steps)
+    assert f.status == 1 and "caf\ufffd" in f.doc["source"]
+    assert all(s["text"] for s in f.steps) and any("caf\ufffd" in s["text"] for s in f.steps)
 
 
 @pytest.mark.sanitized

@@ -164,7 +164,7 @@ static void refusals_have_words(void **state)
         {"/v1/upgrade", "{\"timeout_s\":0}", "from 1 to"},
         {"/v1/upgrade", "{\"timeout_s\":1,\"program\":\"zcache\"}", "an absolute path"},
         {"/v1/cluster", "{}", "names no paths"},
-        {"/v1/warm", "{\"paths\":[\"nothere\"]}", "'nothere' ? is not there"},
+        {"/v1/warm", "{\"paths\":[\"nothere\"]}", "'nothere' \uFFFD is not there"},
     };
     struct zc_daemon *f = *state;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
