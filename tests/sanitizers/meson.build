@@ -14,8 +14,7 @@ words = {
 }
 active = get_option('b_sanitize').split(',')
 if active != ['none'] or fuzzing
-  planted_exe = executable('planted', 'planted.c', dependencies: thread_dep,
-    build_by_default: not fuzzing)
+  planted_exe = executable('planted', 'planted.c', dependencies: thread_dep)
 endif
 foreach kind : active
   foreach bug : planted.get(kind, [])
