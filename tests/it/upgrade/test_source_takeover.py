@@ -129,7 +129,7 @@ def test_a_deleted_source_record_is_recreated_with_mode_0600(zc, work):
         assert os.stat(path).st_mode & 0o777 == 0o600
         with open(path, encoding="utf-8") as f:
             assert json.load(f) == {"version": 1, "removed": [], "commits": [], "added": [{
-                "request": {"path": "v", "source": "s3://bucket", "options": {"writable": "no"}}, "more_options": {},
+                "request": {"path": "v", "source": "s3://bucket", "options": {"writable": "no"}},
                 "identity": f"s3://bucket at {store.env()['AWS_ENDPOINT_URL']}"}]}
 
 
