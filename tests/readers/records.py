@@ -116,7 +116,8 @@ class Tar:
     """Reads records as members of a tar file, seeking to each one through an index of their offsets."""
 
     def __init__(self, folder, _):
-        self.tar = tarfile.open(os.path.join(folder, "records.tar"))  # noqa: SIM115 - likewise
+        # Without "r:", tarfile opens and closes the file for each compression, and a close cancels read-ahead.
+        self.tar = tarfile.open(os.path.join(folder, "records.tar"), "r:")  # noqa: SIM115 - likewise
         self.members = {m.name: m for m in self.tar.getmembers()}
 
     def get(self, i):
