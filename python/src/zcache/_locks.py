@@ -4,9 +4,10 @@
 A file's unique name is reserved as an abstract socket address. That precedes the file, survives its replacement by a
 rename, and costs no request to a store, but reaches only one network namespace.
 
-For other containers and nodes, the file has an open file description lock. Unlike flock, it can be tested through a
-read-only descriptor on NFS, and does not concern --global-locks. Unlike other fcntl locks, it survives the close of
-another descriptor."""
+For other containers and nodes, the file has an fcntl lock. Unlike flock, it can be tested through a read-only
+descriptor on NFS, and does not concern --global-locks. During the write it belongs to the process, so that it does not
+conflict with a lock that the job's function takes. Afterwards it is an open file description lock, which survives the
+close of another descriptor."""
 
 from __future__ import annotations
 
@@ -65,11 +66,12 @@ def reserved(path: Path) -> Iterator[None]:
 
 
 def lock(descriptor: int, *, is_writer: bool) -> None:
-    """Locks a file until the descriptor is closed, if the file system has locks."""
+    """Locks a file, at most until the descriptor is closed, if the file system has locks."""
     import fcntl
 
     with suppress(OSError, AttributeError):
-        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _request(fcntl.F_WRLCK if is_writer else fcntl.F_RDLCK))
+        command, kind = (fcntl.F_SETLK, fcntl.F_WRLCK) if is_writer else (fcntl.F_OFD_SETLK, fcntl.F_RDLCK)
+        fcntl.fcntl(descriptor, command, _request(kind))
 
 
 @contextmanager

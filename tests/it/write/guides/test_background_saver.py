@@ -333,11 +333,24 @@ def test_a_running_saver_spares_a_file_whose_locks_it_cannot_see(tmp_path):
     assert other.exists()
 
 
+@pytest.mark.parametrize("place", ["mount", "local"])
+@pytest.mark.parametrize("take_lock", [fcntl.lockf, fcntl.flock], ids=["lockf", "flock"])
+def test_a_write_may_lock_its_whole_file(bucket, tmp_path, place, take_lock):
+    def write(data, file):
+        take_lock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        file.write(data)
+
+    top = Path(bucket.mount(), "run") if place == "mount" else tmp_path
+    with background_saver(top, write) as save:
+        save(b"whole", 1)
+    assert [path.read_bytes() for path in top.iterdir()] == [b"whole"]
+
+
 def test_no_lock_covers_the_data(tmp_path):
-    """On SMB, such a lock would block the saver's own writes."""
+    """On SMB, such a lock would block the saver's own writes. Only another process can see it."""
     def write(_, file):
-        with open(file.name, "r+b") as other:
-            fcntl.lockf(other, fcntl.LOCK_EX | fcntl.LOCK_NB, 1 << 50)
+        probe = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'r+b'), fcntl.LOCK_EX | fcntl.LOCK_NB, 1 << 50)"
+        subprocess.run([sys.executable, "-c", probe, file.name], check=True)
 
     with background_saver(tmp_path, write) as save:
         save(None, 1)
