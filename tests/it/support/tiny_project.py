@@ -21,7 +21,7 @@ class TinyProject:
         for name in HARNESS:
             (self / name).parent.mkdir(parents=True, exist_ok=True)
             (shutil.copytree if Path(ROOT, name).is_dir() else shutil.copy)(Path(ROOT, name), self / name)
-        self.write_script("scripts/build", "meson setup build")
+        self.write_script("scripts/build", "exec bash -c '. scripts/lib.sh && meson setup build'")
         self.write("meson.build", "project('tiny')\ntest('unit-true', find_program('true'))\n")
         self.write("tests/it/area/test_tiny.py", "import pytest\npytestmark = pytest.mark.in_default\n" + tests)
         self.write(".gitignore", "/build*\n__pycache__\n*.ran\n")
