@@ -428,8 +428,9 @@ int zc_stage_each(struct zc_stage *s, int (*fn)(void *user, const struct zc_stag
 /* Like zc_stage_each, but reads the recovery records in a staging directory, so it works in any
  * process and without a mount. Leaves `sent`, `writing`, `uploading`, `pending` and `inherited`
  * zero, and skips unreadable records. */
-int zc_stage_inspect(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
-                     void *user);
+[[nodiscard]] int zc_stage_inspect(const char *dir,
+                                   int (*fn)(void *user, const struct zc_staged_info *i),
+                                   void *user);
 /* Like zc_stage_inspect, for unfinished directory renames. They have no file, size or time. */
 [[nodiscard]] int zc_stage_inspect_moves(const char *dir,
                                          int (*fn)(void *user, const struct zc_staged_info *i),
