@@ -21,8 +21,8 @@
 #define ZC_GLUE2_(a, b) a##b
 #define ZC_PICK_(a, op, b, a_, b_)                                                                 \
     ({                                                                                             \
-        __auto_type a_ = (a);                                                                      \
-        __auto_type b_ = (b);                                                                      \
+        auto a_ = (a);                                                                             \
+        auto b_ = (b);                                                                             \
         a_ op b_ ? a_ : b_;                                                                        \
     })
 #define zc_container_of(ptr, type, member) ((type *)((char *)(ptr) - offsetof(type, member)))
@@ -54,7 +54,7 @@ static inline void zc_cleanup_close(const int *fd)
  * cleanup attribute does not release it. */
 #define zc_steal_ptr(pp)                                                                           \
     ({                                                                                             \
-        __auto_type v_ = *(pp);                                                                    \
+        auto v_ = *(pp);                                                                           \
         *(pp) = NULL;                                                                              \
         v_;                                                                                        \
     })

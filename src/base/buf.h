@@ -37,13 +37,13 @@ char *zc_buf_steal(struct zc_buf *b);
 
 /* Reallocates `array`, a pointer variable, to n > 0 elements. Returns false and leaves the array
  * unchanged if memory is exhausted. */
-#define zc_resize(array, n) zc_array_resize(&(array), n, sizeof(__typeof__(*(array))))
+#define zc_resize(array, n) zc_array_resize(&(array), n, sizeof(typeof(*(array))))
 /* Ensures that `array` has at least `need` elements; the variable `cap` holds its capacity. When
  * the array grows, it at least doubles and the new elements are zeroed. Returns false if memory is
  * exhausted. `cap` and `need` are evaluated more than once. */
 #define zc_grow(array, cap, need)                                                                  \
     ((need) <= (cap) ||                                                                            \
-     (need) <= ((cap) = zc_array_grow(&(array), cap, need, sizeof(__typeof__(*(array))))))
+     (need) <= ((cap) = zc_array_grow(&(array), cap, need, sizeof(typeof(*(array))))))
 bool zc_array_resize(void *array, size_t n, size_t size);
 size_t zc_array_grow(void *array, size_t cap, size_t need, size_t size);
 

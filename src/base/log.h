@@ -2,8 +2,7 @@
 /*
  * Logging: one line per event, written to stderr until zc_log_open() redirects it.
  *
- * Any thread may log; each line is written with a single write(2). The log is the program's only
- * mutable global state.
+ * Any thread may log; each line is written with a single write(2).
  */
 #ifndef ZC_LOG_H
 #define ZC_LOG_H

@@ -45,7 +45,7 @@
 
 /* The address of each symbol, under the symbol's name. */
 struct kerberos_library {
-#define KERBEROS_MEMBER(name) __typeof__(name) *(name);
+#define KERBEROS_MEMBER(name) typeof(name) *(name);
     KERBEROS_SYMBOLS(KERBEROS_MEMBER)
 #undef KERBEROS_MEMBER
 };

@@ -40,7 +40,7 @@ static inline void peer_backoff_extend(struct peer_backoff *b, int64_t most_ns)
     b->until_ns = zc_now_ns() + zc_backoff_ns(100 * ZC_NS_PER_MS, most_ns, b->failures++);
 }
 
-typedef __typeof__(zc_peer_call) peer_call_fn;
+typedef typeof(zc_peer_call) peer_call_fn;
 
 struct peer_placement {
     peer_call_fn *call;
