@@ -124,7 +124,7 @@ class Torch:
         import torch
         want = self.state()
         for name in "last.pt", "old.pt":
-            state = torch.load(f"{folder}/{name}")
+            state = torch.load(f"{folder}/{name}", weights_only=name != "old.pt")  # the old format needs that
             assert state["step"] == 7 and torch.equal(state["model"]["w"], want["model"]["w"])
 
 

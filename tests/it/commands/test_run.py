@@ -731,7 +731,7 @@ def test_an_ordinary_user_runs_a_job(open_place, start, bucket):  # noqa: F811
         mknod -m 666 "$0" c 10 229; mount --bind "$0" /dev/fuse
         {shlex.join(AS_USER)} "$@"
         ! grep -F {shlex.quote(place[0])} /proc/self/mounts"""
-    job = start("--linger=0", zc=open_place, place=place,
+    job = start("--linger=0", zc=open_place, place=place, command=["/usr/bin/python3", "-ISc", JOB, place[0]],
                 prefix=["unshare", "-m", "sh", "-ec", script, f"{open_place.work}/fuse"])
     assert job.ready().do("os.getuid()") == USER
     [daemon] = set(children(job.do("os.getppid()"))) - {job.do("os.getpid()")}

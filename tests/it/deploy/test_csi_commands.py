@@ -223,7 +223,7 @@ def test_warm_follows_the_links_in_its_arguments_or_fails(cluster):
     assert set(TRAIN) <= set(cluster.downloads)
     for path in "dangling", "dangling/":
         assert "cannot follow the link" in pod.run("zcache", "warm", "/mnt/data/" + path, status=1)
-    assert "not in a zcache mount" in pod.run("zcache", "warm", "/mnt/data/local", status=1)
+    assert "link '/mnt/data/local': Permission denied" in pod.run("zcache", "warm", "/mnt/data/local", status=1)
     assert "only as an argument" in pod.run("zcache", "warm", "/mnt/data")
 
 

@@ -135,7 +135,8 @@ def test_the_sidecar_serves_its_pod_without_privileges(open_place, server, new_b
             probe = sidecar["startupProbe"]["exec"]["command"]
             wait_for(lambda: daemon.poll() is not None or subprocess.call(probe, **user) == 0, step=0.2)
             assert daemon.poll() is None
-            assert subprocess.check_output(reader["command"], **user) == b"b'cat dog'\n"
+            # The reader needs the tests' boto3, which the pod's user may not read. It reaches the sidecar only by TCP.
+            assert subprocess.check_output(reader["command"]) == b"b'cat dog'\n"
         finally:
             daemon.terminate()
     assert daemon.returncode == 0
