@@ -11,6 +11,7 @@
 #include "control/client/ctl_path.h"
 #include "daemon/sources/manifest_loader.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -81,10 +82,21 @@ json_t *zc_source_record_read(const char *mountpoint)
     return v;
 }
 
+json_t *zc_source_record_key(const char *text)
+{
+    json_t *key = json_string(text);
+    zc_autofree char *ascii = key ? NULL : strdup(text);
+    for (char *c = ascii; c && *c; c++) {
+        if (!isascii(*c))
+            *c = '?';
+    }
+    return ascii ? json_string(ascii) : key;
+}
+
 static const json_t *record_find_commit(const json_t *record, const struct zc_plan_source *plan)
 {
     const json_t *commits = json_object_get(record, "commits"), *found = NULL;
-    json_auto_t *at = zc_json_string(plan->at), *source = zc_json_string(plan->text);
+    json_auto_t *at = zc_source_record_key(plan->at), *source = zc_source_record_key(plan->text);
     for (size_t i = 0; i < json_array_size(commits); i++) {
         const json_t *entry = json_array_get(commits, i);
         if (json_equal(at, json_object_get(entry, "path")) &&
@@ -132,10 +144,10 @@ static int record_add_commit(json_t *commits, const struct zc_plan_source *plan,
 {
     if (!plan->src.commit[0])
         return 0;
-    return json_array_append_new(commits,
-                                 json_pack("{s:o s:o s:s s:I}", "path", zc_json_string(plan->at),
-                                           "source", zc_json_string(plan->text), "commit",
-                                           plan->src.commit, "listed_as", (json_int_t)principal));
+    return json_array_append_new(
+        commits, json_pack("{s:o s:o s:s s:I}", "path", zc_source_record_key(plan->at), "source",
+                           zc_source_record_key(plan->text), "commit", plan->src.commit,
+                           "listed_as", (json_int_t)principal));
 }
 
 /* Stores the record's text in *out, or NULL if the plan describes the sources fully. Returns 0 or
@@ -156,7 +168,7 @@ static int record_encode(struct zc_daemon *d, char **out)
         const struct zc_daemon_source *s = record_find_mounted(d, plan->s[i]);
         r = record_add_commit(commits, plan->s[i], s ? zc_manifest_loader_principal(s) : 0);
         if (r == 0 && !s)
-            r = json_array_append_new(removed, zc_json_string(plan->s[i]->at));
+            r = json_array_append_new(removed, zc_source_record_key(plan->s[i]->at));
     }
     pthread_mutex_unlock(&d->sources_lock);
     *out = NULL;

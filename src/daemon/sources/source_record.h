@@ -26,6 +26,10 @@
  * record or it is unusable, which is logged. */
 json_t *zc_source_record_read(const char *mountpoint);
 
+/* Returns a path or URL as the record spells it, or NULL without memory. If it is not valid UTF-8,
+ * each byte outside ASCII becomes '?'. Daemons of different releases must agree on that. */
+json_t *zc_source_record_key(const char *text);
+
 /* Sets plan->src.commit to the commit that the previous daemon has shown for this source, so that a
  * branch cannot move under running applications, or else clears it. `record` may be NULL. */
 void zc_source_record_restore_commit(const json_t *record, struct zc_plan_source *plan);

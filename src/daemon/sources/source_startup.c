@@ -134,7 +134,7 @@ int zc_daemon_sources_open(struct zc_daemon *d, struct zc_error *err)
         return zc_error_set(err, -ENOMEM, "out of memory");
     d->n_opened = n;
     for (size_t i = 0; i < p->n; i++) {
-        json_auto_t *at = zc_json_string(p->s[i]->at);
+        json_auto_t *at = zc_source_record_key(p->s[i]->at);
         zc_source_record_restore_commit(record, p->s[i]);
         all[i] =
             (struct startup_source){.d = d,

@@ -126,6 +126,18 @@ def test_the_pages_of_a_listing_that_did_not_advance_are_not_continued(zc, hub):
     assert_complete(m.join("data"))
 
 
+@pytest.mark.in_gate
+def test_a_path_that_is_not_utf_8_keeps_its_commit_through_a_rollback_and_an_upgrade(zc, hub):
+    hub.commit("org/moving", {"model": b"first"})
+    m = zc.mount(["/\u00e9t\udce9=hf://org/moving", "/other=" + PAGED], "--prefetch", "off", server=hub)
+    hub.commit("org/moving", {"model": b"later"})
+    for program in release_binary(PREVIOUS), zc.binary:
+        assert "lacks the source" not in zc.ok("upgrade", "--program", program, m).stderr
+        gone(m.pid)
+        m.pid = m.status()["pid"]
+    assert m.read("\u00e9t\udce9/model") == b"first"
+
+
 def test_a_mount_stays_readable_through_a_rollback_and_an_upgrade(zc, hub):
     m = zc.mount(PAGED, "--prefetch", "off", server=hub)
     for name, program in ("01", release_binary(PREVIOUS)), ("02", zc.binary):
