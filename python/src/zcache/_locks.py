@@ -4,10 +4,10 @@
 A file's unique name is reserved as an abstract socket address. That precedes the file, survives its replacement by a
 rename, and costs no request to a store, but reaches only one network namespace.
 
-For other containers and nodes, the file has an fcntl lock. Unlike flock, it can be tested through a read-only
-descriptor on NFS, and does not concern --global-locks. During the write it belongs to the process, so that it does not
-conflict with a lock that the job's function takes. Afterwards it is an open file description lock, which survives the
-close of another descriptor."""
+Other containers see a lock on one byte of the directory, which the name selects. Other nodes see a lock on the file,
+but only once it is complete, because the job's function may lock it during the write. Both are open file description
+locks. Unlike flock, they can be tested through a read-only descriptor on NFS, and do not concern --global-locks. Unlike
+other fcntl locks, they survive the close of another descriptor."""
 
 from __future__ import annotations
 
@@ -46,53 +46,61 @@ def _holding(descriptor: int | None) -> Iterator[None]:
             os.close(descriptor)
 
 
+def _digest(path: Path) -> str:
+    return hashlib.sha256(os.fsencode(path.name)).hexdigest()
+
+
 def _address(path: Path) -> str:
-    return "\0zcache-saver-" + hashlib.sha256(os.fsencode(path.name)).hexdigest()
+    return "\0zcache-saver-" + _digest(path)
 
 
-def _request(kind: int) -> bytes:
-    return _FLOCK.pack(kind, os.SEEK_SET, _LOCKED_BYTE, 1, 0)
+def _byte_of(path: Path) -> int:
+    return int(_digest(path)[:15], 16)
+
+
+def _request(kind: int, byte: int) -> bytes:
+    return _FLOCK.pack(kind, os.SEEK_SET, byte, 1, 0)
 
 
 @contextmanager
-def reserved(path: Path) -> Iterator[None]:
-    """Reserves a file's name, if the system has abstract sockets."""
-    descriptor = None
-    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reservation:
-        reservation.bind(_address(path))
-        descriptor = reservation.detach()
-    with _holding(descriptor):
-        yield
-
-
-def lock(descriptor: int, *, is_writer: bool) -> None:
-    """Locks a file, at most until the descriptor is closed, if the file system has locks."""
+def open_locked(path: Path, byte: int = _LOCKED_BYTE) -> Iterator[int | None]:
+    """Yields a descriptor for reading, or None if the path cannot be opened. It has a shared lock, if the file system
+    has locks."""
     import fcntl
 
-    with suppress(OSError, AttributeError):
-        command, kind = (fcntl.F_SETLK, fcntl.F_WRLCK) if is_writer else (fcntl.F_OFD_SETLK, fcntl.F_RDLCK)
-        fcntl.fcntl(descriptor, command, _request(kind))
-
-
-@contextmanager
-def open_locked(path: Path) -> Iterator[int | None]:
-    """Yields a locked descriptor for reading, or None if the file cannot be opened."""
     descriptor = None
     with suppress(OSError):
         descriptor = os.open(path, os.O_RDONLY)
     with _holding(descriptor):
         if descriptor is not None:
-            lock(descriptor, is_writer=False)
+            with suppress(OSError, AttributeError):
+                fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _request(fcntl.F_RDLCK, byte))
         yield descriptor
+
+
+@contextmanager
+def reserved(path: Path) -> Iterator[None]:
+    """Reserves a file's name, as far as the system has abstract sockets or locks."""
+    descriptor = None
+    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reservation:
+        reservation.bind(_address(path))
+        descriptor = reservation.detach()
+    with _holding(descriptor), open_locked(path.parent, _byte_of(path)):
+        yield
+
+
+def _has_lock(path: Path, byte: int) -> bool:
+    import fcntl
+
+    with suppress(OSError, AttributeError), _holding(descriptor := os.open(path, os.O_RDONLY)):
+        found = fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _request(fcntl.F_WRLCK, byte))
+        return bool(_FLOCK.unpack(found)[0] != fcntl.F_UNLCK)
+    return False
 
 
 def is_locked(path: Path) -> bool:
     """Returns whether a file is reserved or locked, and False if neither can be tested."""
-    import fcntl
-
     with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
         probe.connect(_address(path))
         return True
-    with suppress(OSError, AttributeError), open(path, "rb", buffering=0) as file:
-        return bool(_FLOCK.unpack(fcntl.fcntl(file, fcntl.F_OFD_GETLK, _request(fcntl.F_WRLCK)))[0] != fcntl.F_UNLCK)
-    return False
+    return _has_lock(path.parent, _byte_of(path)) or _has_lock(path, _LOCKED_BYTE)

@@ -25,7 +25,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
-from ._locks import is_locked, lock, open_locked, reserved
+from ._locks import is_locked, open_locked, reserved
 
 
 def _torch_save(state: Any, file: BinaryIO) -> None:
@@ -184,7 +184,6 @@ class _Saver:
             locks.enter_context(reserved(temporary))
             with open(temporary, "wb") as file:
                 try:
-                    lock(file.fileno(), is_writer=True)
                     fill(file)
                 except BaseException:
                     with suppress(OSError):

@@ -12,6 +12,7 @@ import re
 import select
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import threading
@@ -292,7 +293,7 @@ def replace_by_name(data, file):
     own.replace(file.name)
 
 
-@pytest.mark.parametrize("place", ["mount", "local", "other node"])
+@pytest.mark.parametrize("place", ["mount", "local", "other container", "other node"])
 def test_a_write_that_replaces_its_file_is_published_whole_or_fails(bucket, tmp_path, monkeypatch, place):
     def write(data, file):
         replace_by_name(data, file)
@@ -300,8 +301,11 @@ def test_a_write_that_replaces_its_file_is_published_whole_or_fails(bucket, tmp_
             second(b"second", 1)
 
     top, outcome = Path(bucket.mount(), "run") if place == "mount" else tmp_path, contextlib.nullcontext()
-    if place == "other node":
+    if place == "other container":
         monkeypatch.setattr(socket.socket, "bind", refuse)
+    elif place == "other node":
+        monkeypatch.setattr(socket.socket, "bind", refuse)
+        monkeypatch.setattr(fcntl, "fcntl", refuse)
         outcome = pytest.raises(FileNotFoundError, match="Give each saver its own directory")
     with outcome, background_saver(top, write) as save:
         save(b"first", 5)
@@ -333,8 +337,18 @@ def test_a_running_saver_spares_a_file_whose_locks_it_cannot_see(tmp_path):
     assert other.exists()
 
 
+def lock_in_child(file, kind):
+    program = f"import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'r+b'), {kind})"
+    subprocess.run([sys.executable, "-c", program, file.name], check=True)
+
+
+def lock_description(file, _):
+    fcntl.fcntl(file, fcntl.F_OFD_SETLK, struct.pack("hhqqi0q", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
+
+
 @pytest.mark.parametrize("place", ["mount", "local"])
-@pytest.mark.parametrize("take_lock", [fcntl.lockf, fcntl.flock], ids=["lockf", "flock"])
+@pytest.mark.parametrize("take_lock", [fcntl.lockf, fcntl.flock, lock_in_child, lock_description],
+                         ids=["lockf", "flock", "child", "description"])
 def test_a_write_may_lock_its_whole_file(bucket, tmp_path, place, take_lock):
     def write(data, file):
         take_lock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -344,16 +358,6 @@ def test_a_write_may_lock_its_whole_file(bucket, tmp_path, place, take_lock):
     with background_saver(top, write) as save:
         save(b"whole", 1)
     assert [path.read_bytes() for path in top.iterdir()] == [b"whole"]
-
-
-def test_no_lock_covers_the_data(tmp_path):
-    """On SMB, such a lock would block the saver's own writes. Only another process can see it."""
-    def write(_, file):
-        probe = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'r+b'), fcntl.LOCK_EX | fcntl.LOCK_NB, 1 << 50)"
-        subprocess.run([sys.executable, "-c", probe, file.name], check=True)
-
-    with background_saver(tmp_path, write) as save:
-        save(None, 1)
 
 
 @pytest.mark.full
