@@ -123,7 +123,8 @@ def write_images(path, binary, images):
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as root:
         for source, name in [(binary, "/bin/zcache"), *((file, file) for file in ["/bin/busybox", *libraries])]:
-            root.add(source, name)
+            # The image has no ld.so.cache, and the previous release may use a library in its compiler's directory.
+            root.add(source, name if name.startswith(("/bin", "/lib")) else "/lib/" + os.path.basename(name))
         for applet in set(subprocess.check_output(["/bin/busybox", "--list"], text=True).split()) - {"busybox"}:
             add_member(root, "bin/" + applet, type=tarfile.SYMTYPE, linkname="busybox")
         add_member(root, "etc/passwd", b"root:x:0:0::/root:/bin/sh\n")

@@ -6,7 +6,6 @@ test_old_releases.py covers the one comparison that zcache makes itself. The pac
 the forms that the packaging scripts derive from the file VERSION."""
 
 import copy
-import glob
 import json
 import os
 import shutil
@@ -121,8 +120,7 @@ def newest_wheel(top, versions):
     for version in versions:
         output(sys.executable, f"{ROOT}/deploy/portable/make_wheel.py", top, ROOT, version, os.uname().machine, top,
                env={**os.environ, "SOURCE_DATE_EPOCH": "1800000000"})
-    [pip] = glob.glob("/usr/share/python-wheels/pip-*.whl")
-    output(sys.executable, pip + "/pip", "download", "--isolated", "--disable-pip-version-check", "--no-cache-dir",
+    output(sys.executable, "-m", "pip", "download", "--isolated", "--disable-pip-version-check", "--no-cache-dir",
            "--no-index", "--find-links", top, "--dest", top / "chosen", "zcache")
     [wheel] = os.listdir(top / "chosen")
     return wheel.split("-")[1]
