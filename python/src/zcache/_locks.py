@@ -4,10 +4,12 @@
 A file's unique name is reserved as an abstract socket address. That precedes the file, survives its replacement by a
 rename, and costs no request to a store, but reaches only one network namespace.
 
-Other containers see a lock on one byte of the directory, which the name selects. Other nodes see a lock on the file,
-but only once it is complete, because the job's function may lock it during the write. Both are open file description
-locks. Unlike flock, they can be tested through a read-only descriptor on NFS, and do not concern --global-locks. Unlike
-other fcntl locks, they survive the close of another descriptor."""
+For other containers and nodes, the complete file has an open file description lock. Unlike flock, it can be tested
+through a read-only descriptor on NFS, and does not concern --global-locks. Unlike other fcntl locks, it survives the
+close of another descriptor.
+
+During the write, a lock on the file would conflict with those of the job's function, and a lock on the directory would
+cost a listing."""
 
 from __future__ import annotations
 
@@ -46,25 +48,28 @@ def _holding(descriptor: int | None) -> Iterator[None]:
             os.close(descriptor)
 
 
-def _digest(path: Path) -> str:
-    return hashlib.sha256(os.fsencode(path.name)).hexdigest()
-
-
 def _address(path: Path) -> str:
-    return "\0zcache-saver-" + _digest(path)
+    return "\0zcache-saver-" + hashlib.sha256(os.fsencode(path.name)).hexdigest()
 
 
-def _byte_of(path: Path) -> int:
-    return int(_digest(path)[:15], 16)
-
-
-def _request(kind: int, byte: int) -> bytes:
-    return _FLOCK.pack(kind, os.SEEK_SET, byte, 1, 0)
+def _request(kind: int) -> bytes:
+    return _FLOCK.pack(kind, os.SEEK_SET, _LOCKED_BYTE, 1, 0)
 
 
 @contextmanager
-def open_locked(path: Path, byte: int = _LOCKED_BYTE) -> Iterator[int | None]:
-    """Yields a descriptor for reading, or None if the path cannot be opened. It has a shared lock, if the file system
+def reserved(path: Path) -> Iterator[None]:
+    """Reserves a file's name, if the system has abstract sockets."""
+    descriptor = None
+    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reservation:
+        reservation.bind(_address(path))
+        descriptor = reservation.detach()
+    with _holding(descriptor):
+        yield
+
+
+@contextmanager
+def open_locked(path: Path) -> Iterator[int | None]:
+    """Yields a descriptor for reading, or None if the file cannot be opened. It has a shared lock, if the file system
     has locks."""
     import fcntl
 
@@ -74,33 +79,17 @@ def open_locked(path: Path, byte: int = _LOCKED_BYTE) -> Iterator[int | None]:
     with _holding(descriptor):
         if descriptor is not None:
             with suppress(OSError, AttributeError):
-                fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _request(fcntl.F_RDLCK, byte))
+                fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _request(fcntl.F_RDLCK))
         yield descriptor
-
-
-@contextmanager
-def reserved(path: Path) -> Iterator[None]:
-    """Reserves a file's name, as far as the system has abstract sockets or locks."""
-    descriptor = None
-    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reservation:
-        reservation.bind(_address(path))
-        descriptor = reservation.detach()
-    with _holding(descriptor), open_locked(path.parent, _byte_of(path)):
-        yield
-
-
-def _has_lock(path: Path, byte: int) -> bool:
-    import fcntl
-
-    with suppress(OSError, AttributeError), _holding(descriptor := os.open(path, os.O_RDONLY)):
-        found = fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _request(fcntl.F_WRLCK, byte))
-        return bool(_FLOCK.unpack(found)[0] != fcntl.F_UNLCK)
-    return False
 
 
 def is_locked(path: Path) -> bool:
     """Returns whether a file is reserved or locked, and False if neither can be tested."""
+    import fcntl
+
     with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
         probe.connect(_address(path))
         return True
-    return _has_lock(path.parent, _byte_of(path)) or _has_lock(path, _LOCKED_BYTE)
+    with suppress(OSError, AttributeError), open(path, "rb", buffering=0) as file:
+        return bool(_FLOCK.unpack(fcntl.fcntl(file, fcntl.F_OFD_GETLK, _request(fcntl.F_WRLCK)))[0] != fcntl.F_UNLCK)
+    return False

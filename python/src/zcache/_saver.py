@@ -155,14 +155,18 @@ class _Saver:
         self._has_failed = False
         self._find_leftovers()
 
-    def _find_leftovers(self) -> None:
-        with suppress(OSError):  # a job may lack the permission to list
+    def _find_leftovers(self) -> bool:
+        """Returns False in an outage. A job may also lack the permission to list."""
+        try:
             self._leftovers.update(_temporaries(os.listdir(self._directory), self._suffix))
+        except OSError as error:
+            return error.errno != errno.EIO
+        return True
 
     def make_space(self) -> None:
         """Lists the directory only after a failed save, because each listing can cost a request to the store."""
-        if self._has_failed:
-            self._find_leftovers()
+        if self._has_failed and not self._find_leftovers():
+            return  # each further call would wait for its own timeout
         unused = [name for name in sorted(self._leftovers, reverse=True) if not is_locked(self._directory / name)]
         self._leftovers.difference_update(unused)
         refused = []

@@ -256,7 +256,7 @@ def test_a_save_that_interrupts_another_is_stored_intact(bucket):
     assert bucket.contents()[key(1)] == b"\0from the handler"
 
 
-@pytest.mark.parametrize("place", ["mount", "local", "without locks", "without sockets"])
+@pytest.mark.parametrize("place", ["mount", "local", "without locks"])
 @pytest.mark.parametrize("starts_late", [False, True], ids=["running", "starting"])
 @pytest.mark.parametrize("second_saves, kept", [
     ([3], {3: b"halfhalf"}), ([2], {2: b"second", 3: b"halfhalf"}), ([4], {3: b"halfhalf", 4: b"second"}),
@@ -275,8 +275,6 @@ def test_a_second_saver_neither_tears_nor_fails_a_save(bucket, tmp_path, monkeyp
 
     if place == "without locks":
         monkeypatch.setattr(fcntl, "fcntl", refuse)
-    elif place == "without sockets":  # as in another container
-        monkeypatch.setattr(socket.socket, "bind", refuse)
     top, spared = Path(bucket.mount(), "run") if place == "mount" else tmp_path, []
     with contextlib.ExitStack() as savers:
         running = savers.enter_context(background_saver(top, write_bytes))
@@ -293,23 +291,64 @@ def replace_by_name(data, file):
     own.replace(file.name)
 
 
-@pytest.mark.parametrize("place", ["mount", "local", "other container", "other node"])
-def test_a_write_that_replaces_its_file_is_published_whole_or_fails(bucket, tmp_path, monkeypatch, place):
+@pytest.mark.parametrize("place", ["mount", "local", "other node"])
+@pytest.mark.parametrize("replaces", [False, True], ids=["descriptor", "name"])
+def test_a_write_beside_a_starting_saver_is_published_whole_or_fails(bucket, tmp_path, monkeypatch, place, replaces):
     def write(data, file):
-        replace_by_name(data, file)
+        (replace_by_name if replaces else write_bytes)(data, file)
         with background_saver(top, write_bytes) as second:
             second(b"second", 1)
 
     top, outcome = Path(bucket.mount(), "run") if place == "mount" else tmp_path, contextlib.nullcontext()
-    if place == "other container":
+    if place == "other node":
         monkeypatch.setattr(socket.socket, "bind", refuse)
-    elif place == "other node":
-        monkeypatch.setattr(socket.socket, "bind", refuse)
-        monkeypatch.setattr(fcntl, "fcntl", refuse)
         outcome = pytest.raises(FileNotFoundError, match="Give each saver its own directory")
     with outcome, background_saver(top, write) as save:
         save(b"first", 5)
     assert [path.read_bytes() for path in sorted(top.iterdir())] == [b"second", b"first"][:1 + (place != "other node")]
+
+
+def test_a_saver_in_another_container_spares_a_complete_file(tmp_path, monkeypatch):
+    def start_second_saver(source, target):
+        monkeypatch.setattr(os, "replace", replace)
+        with background_saver(tmp_path, write_bytes) as second:
+            second(b"second", 1)
+        spared.append(os.path.exists(source))
+        replace(source, target)
+
+    replace, spared = os.replace, []
+    monkeypatch.setattr(socket.socket, "bind", refuse)
+    monkeypatch.setattr(os, "replace", start_second_saver)
+    with background_saver(tmp_path, write_bytes) as save:
+        save(b"first", 2)
+    assert spared == [True]
+
+
+def test_a_write_does_not_open_its_directory(tmp_path):
+    """On a mount, that would list the directory."""
+    def write(*_):
+        opened.extend(os.path.realpath(link) for link in Path("/proc/self/fd").iterdir())
+
+    opened = []
+    with background_saver(tmp_path, write) as save:
+        save(b"", 1)
+    assert opened and str(tmp_path.resolve()) not in opened
+
+
+def test_an_outage_ends_the_search_for_leftovers(tmp_path, monkeypatch):
+    """Each call on a mount would wait for its own timeout."""
+    def fail(*_):
+        raise OSError(errno.EIO, "Input/output error")
+
+    with background_saver(tmp_path, fail) as save:
+        with pytest.raises(OSError):
+            save(b"", 1)
+        unlinked, unlink = [], Path.unlink
+        monkeypatch.setattr(os, "listdir", fail)
+        monkeypatch.setattr(Path, "unlink", lambda path, **options: unlinked.append(path) or unlink(path, **options))
+        with pytest.raises(OSError):
+            save(b"", 2)
+    assert [path.name.split(".")[0] for path in unlinked] == ["checkpoint-000000002"]
 
 
 @pytest.mark.parametrize("replaces", [False, True], ids=["descriptor", "name"])
