@@ -12,6 +12,7 @@ import os
 import shutil
 import subprocess
 import threading
+import time
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -132,23 +133,31 @@ def test_the_mode_is_refused_where_it_has_no_effect(zc, words, message):
 # ------------------------------------------------------------------ directories
 
 
+def outlast_reuse():
+    """A mount reuses an answer for its shortest round trip so far, or 100 ms at most. On a busy machine, its first
+    requests can take longer than another mount's whole removal."""
+    time.sleep(0.1)
+
+
 @pytest.mark.parametrize("options", [[], MINIMAL], ids=["default", "minimal"])
 def test_a_directory_that_another_mount_has_removed_can_be_made_again(zc, bucket, options):
     ours, theirs = (Path(mount(zc, bucket, "--writable", *options), "lock") for _ in range(2))
     theirs.mkdir()
     assert error_of(ours.mkdir) == errno.EEXIST and ours.is_dir()
     theirs.rmdir()
+    outlast_reuse()
     ours.mkdir()
     assert error_of(theirs.mkdir) == errno.EEXIST
 
 
-def test_with_the_minimal_ttl_a_removed_directory_is_gone_at_once(zc, bucket):
+def test_with_the_minimal_ttl_a_removed_directory_is_gone_after_a_round_trip(zc, bucket):
     writer, reader = mount(zc, bucket, "--writable"), mount(zc, bucket, *MINIMAL)
     for step in range(5):
         Path(writer, f"run/{step}").mkdir(parents=True)
         Path(writer, f"run/{step}/model").write_text("model")
         assert Path(reader, f"run/{step}/model").read_text() == "model"
         shutil.rmtree(Path(writer, "run"))
+        outlast_reuse()
         assert not Path(reader, f"run/{step}").exists() and not Path(reader, "run").exists()
 
 

@@ -4,8 +4,8 @@
  *
  * The kernel looks up each directory of a path that it has not cached, which with a TTL of 0 is every
  * one. Nothing tells that from a stat or mkdir of the directory, and querying each would multiply the
- * cost of a call by its depth. So an answer is reused for the store's shortest round trip. No other
- * client can begin and complete a change in that time.
+ * cost of a call by its depth. So an answer is reused for the store's shortest round trip. Only a
+ * client that reaches the store faster can begin and complete a change in that time.
  */
 #ifndef ZC_VFS_RECENT_H
 #define ZC_VFS_RECENT_H
