@@ -80,6 +80,13 @@ bool zc_backend_accept_page(struct zc_backend *be, const struct zc_result *page)
     return !be->ops->accept_page || be->ops->accept_page(be, page);
 }
 
+uint64_t zc_backend_local_principal(struct zc_backend *be)
+{
+    if (be->ops->local_principal)
+        return be->ops->local_principal(be);
+    return !be->traits.networked; /* the kernel checks the user's access */
+}
+
 uint64_t zc_backend_principal(struct zc_backend *be)
 {
     return be->ops->principal ? be->ops->principal(be) : 0;

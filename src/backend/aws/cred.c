@@ -5,6 +5,7 @@
 #include "backend/aws/provider.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "base/worker.h"
 
 #include <errno.h>
@@ -21,7 +22,7 @@ struct s3_creds {
     struct s3_provider *provider;
     struct zc_worker worker;
     struct zc_job renewal;
-    _Atomic uint64_t principal; /* that of `keys` */
+    _Atomic uint64_t principal, local_principal; /* those of `keys` */
 
     pthread_mutex_t lock; /* all below; not held while a provider loads or a waiter is called */
     struct s3_keys *keys;
@@ -35,13 +36,14 @@ struct s3_creds {
 
 void s3_keys_set_principal(struct s3_keys *k, const char *id, const char *proof)
 {
-    uint8_t mac[S3_SHA256_BYTES];
-    k->principal = 0;
-    if (!HMAC(EVP_sha256(), proof, (int)strlen(proof), (const uint8_t *)id, strlen(id), mac, NULL))
-        return;
-    for (size_t i = 0; i < sizeof(k->principal); i++)
-        k->principal = k->principal << 8 | mac[i];
-    k->principal >>= 1;
+    k->principal = k->local_principal = zc_principal_of(id, proof, strlen(proof));
+}
+
+void s3_keys_set_role(struct s3_keys *k, const char *kind, const char *place, const char *role)
+{
+    zc_autofree char *names = zc_text_format("%s\n%s", place, role);
+    if (names)
+        k->local_principal = zc_principal_of(kind, names, strlen(names));
 }
 
 struct s3_keys *s3_keys_new(const char *id, const char *secret, const char *token,
@@ -57,6 +59,8 @@ struct s3_keys *s3_keys_new(const char *id, const char *secret, const char *toke
     k->token = token && token[0] ? strdup(token) : NULL;
     k->source = strdup(source);
     s3_keys_set_principal(k, id, secret);
+    if (k->token || expires_ns)
+        k->local_principal |= ZC_PRINCIPAL_TRANSIENT;
     k->expires_ns = expires_ns;
     k->loaded_ns = zc_wall_ns();
     if (expires_ns) {
@@ -149,6 +153,12 @@ int s3_creds_new_unloaded(struct s3_provider *provider, struct s3_creds **out, s
     return 0;
 }
 
+static void cred_publish_principals(struct s3_creds *c)
+{
+    atomic_store(&c->principal, c->keys->principal);
+    atomic_store(&c->local_principal, c->keys->local_principal);
+}
+
 int s3_creds_load_first(struct s3_creds *c, struct zc_error *err)
 {
     pthread_mutex_lock(&c->lock); /* an earlier probe may have started a renewal */
@@ -158,8 +168,13 @@ int s3_creds_load_first(struct s3_creds *c, struct zc_error *err)
         return 0;
     int r = c->provider->load(c->provider, &c->keys, err);
     if (r == 0)
-        atomic_store(&c->principal, c->keys->principal);
+        cred_publish_principals(c);
     return r;
+}
+
+uint64_t s3_creds_local_principal(struct s3_creds *c)
+{
+    return atomic_load(&c->local_principal);
 }
 
 uint64_t s3_creds_principal(struct s3_creds *c)
@@ -193,7 +208,7 @@ static void cred_renew(struct zc_job *job, bool ending)
 
     pthread_mutex_lock(&c->lock);
     c->keys = newer ? keys : old;
-    atomic_store(&c->principal, c->keys->principal);
+    cred_publish_principals(c);
     bool first = r < 0 && c->why.code == 0, last = r >= 0 && c->why.code != 0;
     int64_t left = c->keys->expires_ns ? c->keys->expires_ns - zc_wall_ns() : 0;
     if (r < 0)

@@ -17,6 +17,8 @@
 #include "net/client/waiters.h"
 
 #include <pthread.h>
+#include "backend/aws/principal.h"
+
 #include <stdatomic.h>
 
 struct s3_keys {
@@ -31,7 +33,8 @@ struct s3_keys {
     int64_t renew_margin_ns;
     /* Their origin, for messages: "the environment", "profile 'x' in /home/u/.aws/credentials". */
     char *source;
-    uint64_t principal; /* See zc_backend_principal. */
+    uint64_t principal;       /* See zc_backend_principal. */
+    uint64_t local_principal; /* See zc_backend_local_principal. */
     /* Cache of the signing key for the most recent day, region and service. */
     pthread_mutex_t lock;
     char scope[112];
@@ -61,6 +64,9 @@ struct s3_keys *s3_keys_new(const char *id, const char *secret, const char *toke
 /* Derives the principal of new credentials from a secret key, or from the ARN of an assumed
  * role. */
 void s3_keys_set_principal(struct s3_keys *k, const char *id, const char *proof);
+/* Derives only the local principal, from the names of a role whose keys change. Each `kind` contains a
+ * space, which no access key ID does. */
+void s3_keys_set_role(struct s3_keys *k, const char *kind, const char *place, const char *role);
 void s3_keys_unref(struct s3_keys *k);
 /* Returns the signing key for a day (the first 8 characters of `date`), region and service, and
  * caches it. Returns 0 or a negative errno. */
@@ -89,6 +95,7 @@ int s3_creds_load_first(struct s3_creds *c, struct zc_error *err);
 struct s3_keys *s3_creds_get(struct s3_creds *c);
 /* Returns the principal of the current credentials, or 0 before the first load. Takes no lock. */
 uint64_t s3_creds_principal(struct s3_creds *c);
+uint64_t s3_creds_local_principal(struct s3_creds *c);
 /* Requests a replacement for the unusable credentials `old`. The waiter is called with 1 when
  * different credentials are available, or with 0 if none can be obtained. It may be called before
  * this function returns. If *cancelled is set, it does not wait. Renewals are rate-limited unless

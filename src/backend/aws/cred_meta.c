@@ -174,7 +174,10 @@ static int imds_keys(struct imds *m, const char *role, struct s3_keys **out, str
     if (f.expires_ns <= now)
         f.expires_ns = now + IMDS_STALE_NS / 2 + zc_jitter(IMDS_STALE_NS / 2);
     snprintf(source, sizeof(source), "instance role %s (%.100s)", role, m->base);
-    return s3_fields_keys(&f, a.skew_ns, source, out, why);
+    r = s3_fields_keys(&f, a.skew_ns, source, out, why);
+    if (r == 0)
+        s3_keys_set_role(*out, "instance role", m->base, role);
+    return r;
 }
 
 int s3_from_imds(const struct s3_cred_lookup *s, struct s3_keys **out, struct zc_error *why)

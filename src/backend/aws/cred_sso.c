@@ -154,7 +154,10 @@ static int sso_keys(const struct s3_login *l, const char *token, struct s3_keys 
     snprintf(source, sizeof(source),
              "the SSO login of profile '%.100s' (account %.50s, role %.100s)", l->s->name, account,
              role);
-    return s3_fields_keys(&f, a.skew_ns, source, out, why);
+    r = s3_fields_keys(&f, a.skew_ns, source, out, why);
+    if (r == 0)
+        s3_keys_set_role(*out, "SSO role", account, role);
+    return r;
 }
 
 int s3_from_sso(const struct s3_cred_lookup *s, struct s3_keys **out, struct zc_error *why)

@@ -166,7 +166,11 @@ int s3_from_role(const struct s3_cred_lookup *s, struct s3_keys *source, struct 
     sts_arg(&args, "&ExternalId=", s->p->v[S3_SET_EXTERNAL_ID]);
     snprintf(words, sizeof(words), "role %.200s, assumed with the keys of %.250s", role,
              source->source);
-    return sts_ask(s, "AssumeRole", &args, source, words, out, why);
+    const char *session = s->p->v[S3_SET_SESSION_NAME]; /* policies can depend on it */
+    int r = sts_ask(s, "AssumeRole", &args, source, words, out, why);
+    if (r == 0)
+        s3_keys_set_role(*out, "assumed role", session ? session : "", role);
+    return r;
 }
 
 int s3_from_web_identity(const struct s3_cred_lookup *s, bool env, struct s3_keys **out,

@@ -62,6 +62,12 @@ static int bucket_probe(struct zc_backend *be, struct zc_error *err)
     return b->api->probe ? b->api->probe(b, err) : 0;
 }
 
+static uint64_t bucket_local_principal(struct zc_backend *be)
+{
+    struct s3_creds *creds = bucket_of(be)->store.creds;
+    return creds ? s3_creds_local_principal(creds) : 1;
+}
+
 static uint64_t bucket_principal(struct zc_backend *be)
 {
     struct s3_creds *creds = bucket_of(be)->store.creds;
@@ -121,6 +127,7 @@ int cloud_bucket_init(struct cloud_bucket *b, const struct cloud_api *api, struc
                                      .probe = bucket_probe,
                                      .name_ok = cloud_name_ok,
                                      .principal = bucket_principal,
+                                     .local_principal = bucket_local_principal,
                                      .submit = bucket_submit,
                                      .cancel = http_store_cancel,
                                      .free = bucket_free};

@@ -138,7 +138,7 @@ int cloud_token_parse(const char *p, size_t n, int64_t skew_ns, const char *orig
     *out = s3_keys_new(CLOUD_BEARER, token, NULL, end_ns, origin);
     if (!*out)
         return zc_error_set(why, -ENOMEM, "out of memory");
-    (*out)->principal = 0;
+    (*out)->principal = (*out)->local_principal = 0;
     return 0;
 }
 

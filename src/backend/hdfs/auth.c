@@ -35,9 +35,10 @@
 struct hdfs_auth {
     struct hdfs *h; /* not to be touched once dead */
     struct zc_worker worker;
-    char *user_query; /* "&user.name=..." */
-    char *doas;       /* "&doas=..." of a proxy user, or "" */
-    char *login_file; /* for a gateway, or NULL; `token` is then a header */
+    char *user_query;        /* "&user.name=..." */
+    uint64_t user_principal; /* that of user_query */
+    char *doas;              /* "&doas=..." of a proxy user, or "" */
+    char *login_file;        /* for a gateway, or NULL; `token` is then a header */
     char *keytab, *principal, *cache;
     struct hdfs_token_file *token_file; /* or NULL */
 
@@ -46,7 +47,8 @@ struct hdfs_auth {
     bool named;   /* told who to be by name, and so not by Kerberos */
     bool learned; /* kerberos is the word of a server */
     char *token;
-    char *refused; /* the login that a gateway did not accept, at refused_ns */
+    uint64_t token_principal; /* of the latest token or login, or 0 */
+    char *refused;            /* the login that a gateway did not accept, at refused_ns */
     int64_t refused_ns;
     uint64_t gen;        /* of the token; the first is 1 */
     int64_t renew_at_ns; /* the token is renewed from here on */
@@ -279,6 +281,9 @@ static void auth_run(struct zc_job *job, bool ending)
     if (token) {
         zc_secret_free_string(&a->token);
         a->token = token;
+        a->token_principal =
+            a->login_file ? zc_principal_of(a->doas, token, strlen(token)) | ZC_PRINCIPAL_TRANSIENT
+                          : hdfs_token_principal(token);
         a->gen++;
         a->life_ns = life_ns;
     }
@@ -303,6 +308,15 @@ static bool auth_start(struct hdfs_auth *a)
 }
 
 /* ---- for requests ---- */
+
+uint64_t hdfs_auth_principal(struct hdfs_auth *a)
+{
+    pthread_mutex_lock(&a->lock);
+    bool simple = !a->kerberos && !a->token_file && !a->login_file;
+    uint64_t principal = simple ? a->user_principal : a->token_principal;
+    pthread_mutex_unlock(&a->lock);
+    return principal;
+}
 
 int hdfs_auth_query(struct hdfs_auth *a, struct zc_buf *url, struct zc_buf *header,
                     const struct zc_wait *wait, uint64_t *gen)
@@ -466,6 +480,7 @@ int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_
         hdfs_auth_free(a);
         return zc_error_set(err, -ENOMEM, "out of memory");
     }
+    a->user_principal = zc_principal_of("user", a->user_query, strlen(a->user_query));
     *out = a;
     return 0;
 }

@@ -315,10 +315,16 @@ static void hdfs_op_free(struct zc_backend *be)
     free(h);
 }
 
+static uint64_t hdfs_op_local_principal(struct zc_backend *be)
+{
+    return hdfs_auth_principal(zc_container_of(be, struct hdfs, be)->auth);
+}
+
 static const struct zc_backend_ops hdfs_ops = {
     .name = "hdfs",
     .probe = hdfs_op_probe,
     .name_ok = hdfs_name_ok,
+    .local_principal = hdfs_op_local_principal,
     .submit = hdfs_op_submit,
     .cancel = hdfs_op_cancel,
     .free = hdfs_op_free,

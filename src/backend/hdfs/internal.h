@@ -93,6 +93,8 @@ int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_
                   struct zc_error *err);
 /* Frees the credentials. Blocks for a few seconds at most if a KDC or NameNode hangs. */
 void hdfs_auth_free(struct hdfs_auth *a);
+/* Implements zc_backend_local_principal. */
+uint64_t hdfs_auth_principal(struct hdfs_auth *a);
 /* Adds credentials to a request: "&user.name=..." or "&delegation=..." to `url`, or a gateway login
  * to `header`. Returns 1 and sets *gen to the generation of the credentials. Returns 0 if they must
  * be obtained first; the waiter is then called with 0 or an error. Otherwise returns negative

@@ -8,6 +8,8 @@
  */
 #include "backend/hdfs/token.h"
 
+#include "backend/aws/principal.h"
+#include "base/codec.h"
 #include "base/text.h"
 #include "base/text_file.h"
 #include "net/client/text.h"
@@ -60,6 +62,27 @@ static bool token_is_hdfs(const unsigned char *kind, size_t n)
             return true;
     }
     return false;
+}
+
+uint64_t hdfs_token_principal(const char *token)
+{
+    unsigned char bytes[TOKEN_MAX];
+    const unsigned char *id, *owner, *renewer, *real;
+    size_t id_len, owner_len, renewer_len, real_len;
+    ssize_t n = zc_base64_decode(token, strlen(token), ZC_BASE64_ANY, sizeof(bytes), bytes);
+    struct token_in in = {bytes, bytes + ZC_MAX(n, 0)};
+    uint64_t principal = zc_principal_of("token", token, strlen(token)) | ZC_PRINCIPAL_TRANSIENT;
+    if (token_bytes(&in, &id, &id_len) && id_len > 0 && id[0] == 0) { /* the version */
+        in = (struct token_in){id + 1, id + id_len};
+        if (token_bytes(&in, &owner, &owner_len) && owner_len &&
+            token_bytes(&in, &renewer, &renewer_len) && token_bytes(&in, &real, &real_len)) {
+            const uint64_t names[] = {zc_principal_of("owner", owner, owner_len),
+                                      zc_principal_of("real user", real, real_len)};
+            principal = zc_principal_of("token", names, sizeof(names));
+        }
+    }
+    explicit_bzero(bytes, sizeof(bytes));
+    return principal;
 }
 
 /* ---- whose it is ---- */

@@ -27,6 +27,10 @@ struct hdfs_token_for {
 int hdfs_token_parse(const void *p, size_t n, const struct hdfs_token_for *who, char **out,
                      struct zc_error *err);
 
+/* Returns the local principal of a token in the form that `delegation=` takes. It is that of the token's
+ * owner and real user, or a transient one if the token does not name them. */
+uint64_t hdfs_token_principal(const char *token);
+
 /* Converts the body of a version 1 token file (protobuf, after "HDTS" and the version) to that of
  * version 0. `out` holds secrets, even after a failure. Returns -EBADMSG for malformed input. */
 int hdfs_token_rewrite(const unsigned char *p, size_t n, struct zc_buf *out);

@@ -134,6 +134,7 @@ static int hub_init(struct hub *h, const struct zc_hub_config *cfg, struct zc_er
     static const struct zc_backend_ops ops = {.name = "hf",
                                               .probe = hub_probe,
                                               .principal = hub_principal,
+                                              .local_principal = hub_principal,
                                               .submit = hub_submit,
                                               .cancel = http_store_cancel,
                                               .free = hub_free};

@@ -269,6 +269,11 @@ static int layer_name_ok(struct zc_backend *be, const char *path, enum zc_kind k
     return zc_backend_name_ok(layer_of(be)->inner, path, kind, err);
 }
 
+static uint64_t layer_local_principal(struct zc_backend *be)
+{
+    return zc_backend_local_principal(layer_of(be)->inner);
+}
+
 static uint64_t layer_principal(struct zc_backend *be)
 {
     return zc_backend_principal(layer_of(be)->inner);
@@ -292,6 +297,7 @@ static const struct zc_backend_ops layer_backend = {
     .probe = layer_probe,
     .name_ok = layer_name_ok,
     .principal = layer_principal,
+    .local_principal = layer_local_principal,
     .accept_page = layer_accept_page,
     .submit = layer_submit,
     .cancel = layer_cancel,

@@ -187,6 +187,12 @@ static void s3_op_submit(struct zc_backend *be, struct zc_req *req)
     (ops[req->op] ? ops[req->op] : s3_write)(zc_container_of(be, struct s3, be), req);
 }
 
+static uint64_t s3_op_local_principal(struct zc_backend *be)
+{
+    struct s3 *s = zc_container_of(be, struct s3, be);
+    return s->anonymous ? 1 : s3_creds_local_principal(s->creds);
+}
+
 static uint64_t s3_op_principal(struct zc_backend *be)
 {
     struct s3 *s = zc_container_of(be, struct s3, be);
@@ -208,6 +214,7 @@ static const struct zc_backend_ops s3_ops = {
     .probe = s3_op_probe,
     .name_ok = s3_name_ok,
     .principal = s3_op_principal,
+    .local_principal = s3_op_local_principal,
     .accept_page = s3_op_accept_page,
     .submit = s3_op_submit,
     .cancel = s3_op_cancel,
