@@ -34,6 +34,7 @@ const struct zc_opt_table zc_cache_table = {cache_rows, ZC_ARRAY_SIZE(cache_rows
 struct cache_listing {
     json_t *caches;                       /* most recently used first */
     const struct zc_mounted_list *mounts; /* the running mounts, or NULL if not queried */
+    json_t *freed_in_turn; /* for each cache, what it frees after the older ones; or NULL */
 };
 
 /* Returns the mount point of the daemon that uses this cache directory, or NULL if no such mount is
@@ -58,9 +59,13 @@ static int cache_add(void *user, const struct zc_cache_dir *f)
     json_t *list = l->caches;
     const char *point = f->in_use && l->mounts ? cache_mountpoint(l->mounts, f->path) : NULL;
     double idle = f->in_use ? 0 : (double)(zc_wall_ns() - f->used_ns) / 1e9;
-    json_t *v = json_pack("{s:s s:o s:o s:I s:I s:f s:b s:b}", "name", f->name, "path",
-                          zc_json_string(f->path), "source", zc_json_string(f->identity), "bytes",
-                          (json_int_t)f->bytes, "files", (json_int_t)f->objects, "idle_s",
+    json_t *sources = json_array();
+    for (size_t i = 0; i < f->n_sources; i++)
+        json_array_append_new(sources, zc_json_string(f->sources[i]));
+    json_t *v = json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b}", "name", f->name, "path",
+                          zc_json_string(f->path), "source", zc_json_string(f->identity), "sources",
+                          sources, "bytes", (json_int_t)f->bytes, "exclusive_bytes",
+                          (json_int_t)f->own_bytes, "files", (json_int_t)f->objects, "idle_s",
                           ZC_MAX(idle, 0.0), "kept", f->keep, "in_use", f->in_use);
     if (!v)
         return -ENOMEM;
@@ -68,15 +73,25 @@ static int cache_add(void *user, const struct zc_cache_dir *f)
         json_object_set_new(v, "mountpoint", zc_json_string(point));
     if (f->in_use)
         json_object_set_new(v, "pid", json_integer(f->pid));
-    size_t at = 0;
-    while (at < json_array_size(list) && cache_idle(json_array_get(list, at)) <= cache_idle(v))
-        at++;
-    return json_array_insert_new(list, at, v) < 0 ? -ENOMEM : 0;
+    if (l->freed_in_turn)
+        json_array_append_new(l->freed_in_turn, json_integer((json_int_t)f->last_bytes));
+    return json_array_append_new(list, v) < 0 ? -ENOMEM : 0;
 }
 
 static const char *cache_source(const json_t *v)
 {
     return *zc_json_text(v, "source") ? zc_json_text(v, "source") : "(source unknown)";
+}
+
+static void cache_print_sources(const json_t *v)
+{
+    const json_t *sources = json_object_get(v, "sources");
+    printf("  %s\n", cache_source(v));
+    for (size_t i = 0; i < json_array_size(sources); i++) {
+        const char *source = json_string_value(json_array_get(sources, i));
+        if (strcmp(source, cache_source(v)) != 0)
+            printf("    %s\n", source);
+    }
 }
 
 static void cache_print(const json_t *v)
@@ -93,7 +108,10 @@ static void cache_print(const json_t *v)
     else
         printf("last used %s ago%s\n", zc_format_time((uint64_t)cache_idle(v), idle, sizeof(idle)),
                zc_json_flag(v, "kept") ? "" : "; the next mount removes it");
-    printf("  %s\n", cache_source(v));
+    cache_print_sources(v);
+    if (zc_json_count(v, "exclusive_bytes") < zc_json_count(v, "bytes"))
+        printf("  removing it would free %s; other caches have the rest too\n",
+               zc_format_size(zc_json_count(v, "exclusive_bytes"), size, sizeof(size)));
 }
 
 static int cache_list(struct zc_cli *c, const char *dir)
@@ -136,6 +154,16 @@ static bool cache_is(const char *word, const char *text)
     return !*text || (strstr(word, "://") && strncmp(text, " at ", 4) == 0);
 }
 
+static bool cache_has_source(const json_t *v, const char *word)
+{
+    const json_t *sources = json_object_get(v, "sources");
+    for (size_t i = 0; i < json_array_size(sources); i++) {
+        if (cache_is(word, json_string_value(json_array_get(sources, i))))
+            return true;
+    }
+    return cache_is(word, zc_json_text(v, "source"));
+}
+
 /* Removes the caches that `word` identifies by name, path or source. */
 static int cache_remove(const char *dir, char *word)
 {
@@ -154,8 +182,7 @@ static int cache_remove(const char *dir, char *word)
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *v = json_array_get(list, i);
         const char *name = zc_json_text(v, "name");
-        if (!cache_is(parent ? slash + 1 : word, name) &&
-            !cache_is(word, zc_json_text(v, "source")))
+        if (!cache_is(parent ? slash + 1 : word, name) && !cache_has_source(v, word))
             continue;
         found++;
         if (zc_cache_dir_remove(dir, name, &err) < 0)
@@ -176,12 +203,12 @@ static int cache_remove(const char *dir, char *word)
  * exceed the size limit. Caches in use count toward the total but are never removed. */
 static int cache_prune(struct zc_cli *c, const char *dir, bool by_age, bool by_size)
 {
-    json_auto_t *list = json_array();
+    json_auto_t *list = json_array(), *frees = json_array();
     uint64_t all = 0, removed = 0;
     char size[24], idle[32];
-    int r = zc_cache_dirs(dir, cache_add, &(struct cache_listing){list}, &c->err);
-    for (size_t i = 0; i < json_array_size(list); i++)
-        all += zc_json_count(json_array_get(list, i), "bytes");
+    int r = zc_cache_dirs(dir, cache_add, &(struct cache_listing){list, NULL, frees}, &c->err);
+    for (size_t i = 0; i < json_array_size(frees); i++)
+        all += (uint64_t)json_integer_value(json_array_get(frees, i));
     for (size_t i = json_array_size(list); r == 0 && i-- > 0;) {
         const json_t *v = json_array_get(list, i);
         bool old = by_age && cache_idle(v) * 1e9 >= (double)c->max_age,
@@ -189,15 +216,18 @@ static int cache_prune(struct zc_cli *c, const char *dir, bool by_age, bool by_s
         if (!zc_json_flag(v, "kept") || zc_json_flag(v, "in_use") || (!old && !too_large))
             continue;
         r = c->dry_run ? 0 : zc_cache_dir_remove(dir, zc_json_text(v, "name"), &c->err);
-        if (r < 0) {
-            r = r == -EBUSY ? 0 : r; /* a new mount has just started using it */
+        if (r == -EBUSY || r == -ENOENT) { /* a mount has just taken it or removed it */
+            r = 0;
             continue;
         }
-        printf("%s %s  %s, last used %s ago\n  %s\n", c->dry_run ? "would remove" : "removed",
-               zc_json_text(v, "name"),
-               zc_format_size(zc_json_count(v, "bytes"), size, sizeof(size)),
-               zc_format_time((uint64_t)cache_idle(v), idle, sizeof(idle)), cache_source(v));
-        all -= zc_json_count(v, "bytes");
+        if (r < 0)
+            break;
+        uint64_t freed = (uint64_t)json_integer_value(json_array_get(frees, i));
+        printf("%s %s  %s, last used %s ago\n", c->dry_run ? "would remove" : "removed",
+               zc_json_text(v, "name"), zc_format_size(freed, size, sizeof(size)),
+               zc_format_time((uint64_t)cache_idle(v), idle, sizeof(idle)));
+        cache_print_sources(v);
+        all -= freed;
         removed++;
     }
     if (r == 0 && removed == 0)

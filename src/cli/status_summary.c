@@ -62,6 +62,9 @@ static void summary_hit_ratio(const json_t *v)
 
 static void summary_deduplicated(const json_t *v)
 {
+    if (zc_json_count(v, "cache.sibling_bytes"))
+        status_row("other mounts", "supplied %s from their caches",
+                   STATUS_SIZE(v, "cache.sibling_bytes"));
     if (zc_json_count(v, "cache.deduplicated_bytes") || zc_json_count(v, "backend.reused_bytes"))
         status_row("equal files", "saved %s of cache space and %s of downloads",
                    STATUS_SIZE(v, "cache.deduplicated_bytes"),

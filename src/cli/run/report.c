@@ -155,6 +155,9 @@ void run_report_print_summary(const struct run_report *report)
     if (report_sum(report, "cluster.peer.bytes_in") > 0)
         zc_buf_addf(&out, " from the store and %s from other nodes",
                     report_bytes(report, "cluster.peer.bytes_in", text));
+    if (report_sum(report, "cache.sibling_bytes") > 0)
+        zc_buf_addf(&out, ", took %s from other mounts",
+                    report_bytes(report, "cache.sibling_bytes", text));
     zc_buf_addf(&out, ", uploaded %s\nzcache: the job waited",
                 report_bytes(report, "backend.sent_bytes", text));
     for (const struct zc_wait_cause *cause = zc_wait_causes; cause->name; cause++) {

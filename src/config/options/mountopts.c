@@ -331,7 +331,7 @@ static const struct zc_opt mount_rows[] = {
      .group = GROUP_CACHE, .brief = "Directory of the cache, on a local disk"},
     {"cache-name", 0, ZC_OPT_STRING, AT(cache_name), "NAME",
      "Name by which --keep-cache finds the cache again. Default: the source, or the mount point if "
-     "there are several sources. A named cache does not pass between mounts.",
+     "there are several sources. A named cache loses no data to other mounts.",
      .group = GROUP_CACHE},
     {"cache-size", 0, ZC_OPT_SIZE, AT(cache_size), "SIZE",
      "Hard limit of the cached data, excluding the index; at least one chunk (--chunk-size). "
@@ -350,7 +350,7 @@ static const struct zc_opt mount_rows[] = {
      64 * ZC_MIB, .group = GROUP_CACHE},
     {"keep-cache", 0, ZC_OPT_FLAG, AT(keep_cache), NULL,
      "Keep the cache at unmount. Later mounts of the source use and keep it, even without this "
-     "option. A mount that has no cache yet reuses an idle kept cache with data of its sources.",
+     "option. While it is not in use, it gives way to other mounts on a full disk.",
      .group = GROUP_CACHE, .brief = "Keep the cache for the next run"},
     {"always-cache", 0, ZC_OPT_FLAG, AT(always_cache), NULL,
      "Let readers wait for a cache disk that is slower than the store, to download less.",

@@ -133,11 +133,12 @@ void zc_supervisor_send_counters(struct zc_daemon *d)
         return;
     json_auto_t *status = zc_daemon_status_json(d);
     zc_autofree char *text = zc_json_line(json_pack(
-        "{s:O* s:O* s:{s:O*} s:{s:O*} s:s* s:s*}", "backend", zc_json_at(status, "backend"),
-        "waits", zc_json_at(status, "waits"), "cluster", "peer", zc_json_at(status, "cluster.peer"),
-        "stage", "leftovers", zc_json_at(status, "stage.leftovers"), "writable_with",
-        supervisor_writable_with(status), "advice",
-        zc_close_to_open_slows_job(status) ? ZC_CLOSE_TO_OPEN_ADVICE : NULL));
+        "{s:O* s:{s:O*} s:O* s:{s:O*} s:{s:O*} s:s* s:s*}", "backend",
+        zc_json_at(status, "backend"), "cache", "sibling_bytes",
+        zc_json_at(status, "cache.sibling_bytes"), "waits", zc_json_at(status, "waits"), "cluster",
+        "peer", zc_json_at(status, "cluster.peer"), "stage", "leftovers",
+        zc_json_at(status, "stage.leftovers"), "writable_with", supervisor_writable_with(status),
+        "advice", zc_close_to_open_slows_job(status) ? ZC_CLOSE_TO_OPEN_ADVICE : NULL));
     supervisor_send(d, ZC_SUPERVISOR_COUNTERS, text);
 }
 

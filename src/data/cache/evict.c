@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 
+#include <assert.h>
 #include <string.h>
 
 void cache_doom(struct zc_cache *c, uint32_t slot)
@@ -22,7 +23,7 @@ void cache_doom(struct zc_cache *c, uint32_t slot)
     zc_policy_remove(c->policy, slot);
 }
 
-void cache_unlink(struct zc_cache *c, const struct victim *v)
+bool cache_unlink(struct zc_cache *c, const struct victim *v)
 {
     if (v->lent)
         cache_recall(c, v->borrower);
@@ -31,8 +32,11 @@ void cache_unlink(struct zc_cache *c, const struct victim *v)
     c->unlinking += may; /* zc_cache_hand_over waits for these */
     pthread_mutex_unlock(&c->lock);
     if (!may)
-        return;
+        return true;
     view_discard(c, v->slot);
+    struct stat st;
+    bool shared = store_file_stat(c->store, v->id, &st) == 0 && st.st_nlink > 1 &&
+                  siblings_release(c, v->id) < st.st_nlink - 1;
     int r = store_file_unlink(c->store, v->id);
     pthread_mutex_lock(&c->lock);
     c->unlinking--;
@@ -46,6 +50,7 @@ void cache_unlink(struct zc_cache *c, const struct victim *v)
         c->untidy = true;
         zc_cache_disk_error(c, r);
     }
+    return !shared;
 }
 
 void cache_forget(struct zc_cache *c, uint32_t slot, bool recorded)
@@ -72,17 +77,22 @@ struct victim evict_begin(struct zc_cache *c, uint32_t slot)
 
 void evict_finish(struct zc_cache *c, const struct victim *v, unsigned n)
 {
+    uint64_t frees = 0; /* one bit for each victim */
+    assert(n <= 64);
     pthread_mutex_unlock(&c->lock);
     for (unsigned i = 0; i < n; i++)
-        cache_unlink(c, &v[i]);
+        frees |= (uint64_t)cache_unlink(c, &v[i]) << i;
     pthread_mutex_lock(&c->lock);
     for (unsigned i = 0; i < n; i++) {
         uint64_t bytes = table_slot(&c->table, v[i].slot)->bytes;
         c->evicting -= bytes;
         zc_stat_count(&c->stats.evictions, 1);
         zc_stat_count(&c->stats.evicted_bytes, bytes);
-        c->free_files++;
         budget_give(c, bytes);
+        if (frees >> i & 1)
+            c->free_files++;
+        else
+            c->free_bytes -= (int64_t)bytes;
         cache_forget(c, v[i].slot, true);
     }
     pthread_cond_broadcast(&c->changed);

@@ -29,7 +29,12 @@ bool handover_file_changed(const struct zc_cache *c, const struct stat *st)
     return since && st->st_ctim.tv_sec * ZC_NS_PER_S + st->st_ctim.tv_nsec >= since;
 }
 
+/* Each link that another cache adds or removes changes the ctime too. */
 bool cache_is_changed(const struct zc_cache *c, const struct stat *st)
 {
-    return st->st_ctim.tv_sec * ZC_NS_PER_S + st->st_ctim.tv_nsec >= c->sealed_ns;
+    if (st->st_ctim.tv_sec * ZC_NS_PER_S + st->st_ctim.tv_nsec < c->sealed_ns)
+        return false;
+    return !store_is_frozen(st) ||
+           st->st_mtim.tv_sec * ZC_NS_PER_S + st->st_mtim.tv_nsec >= c->sealed_ns ||
+           !offers_read_flag(c, OFFERS_HAVE_LINKS);
 }

@@ -82,6 +82,23 @@ void free_space_refresh(struct zc_cache *c, bool reserves)
     c->reserved_since_statvfs = 0;
 }
 
+uint64_t free_space_share(const struct zc_cache *c, uint64_t available)
+{
+    uint64_t floor = zc_cache_floor(c->full_floor, available, c->adaptive_floor);
+    return available > floor ? (available - floor) / 10 * 9 : 0;
+}
+
+uint64_t free_space_current_share(const struct zc_cache *c, uint64_t extra)
+{
+    int64_t available = c->free_bytes + (int64_t)(c->floor + c->used + extra);
+    return free_space_share(c, (uint64_t)ZC_MAX(available, 0));
+}
+
+uint64_t free_space_limit(const struct zc_cache *c)
+{
+    return (uint64_t)ZC_MAX((int64_t)(c->used + c->siblings.expected) + c->free_bytes, 0);
+}
+
 bool free_space_preallocates(const struct zc_cache *c, uint64_t size)
 {
     return c->preallocates && size >= PREALLOCATION_MIN;

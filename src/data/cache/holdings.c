@@ -57,6 +57,12 @@ bool zc_cache_holding(struct zc_cache *c, struct zc_holding *h)
 static bool holdings_step(struct zc_cache *c, struct zc_holding_cursor *at, struct zc_holding *out)
 {
     zc_assert_locked(&c->lock);
+    if (at->earlier < c->siblings.n_holdings) {
+        *out = c->siblings.holdings[at->earlier++];
+        if (table_find(&c->table, out->object) != SLOT_NONE)
+            out->units = 0;
+        return true;
+    }
     if (at->slot >= c->table.top)
         return false;
     struct slot *s = table_slot(&c->table, at->slot);
@@ -65,7 +71,7 @@ static bool holdings_step(struct zc_cache *c, struct zc_holding_cursor *at, stru
     if (valid)
         holdings_describe(c, s, out);
     if (!valid || at->piece * ZC_CACHE_PIECE >= s->size)
-        *at = (struct zc_holding_cursor){.slot = at->slot + 1};
+        *at = (struct zc_holding_cursor){.slot = at->slot + 1, .earlier = at->earlier};
     return true;
 }
 

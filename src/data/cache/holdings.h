@@ -26,8 +26,10 @@ bool zc_cache_holding(struct zc_cache *c, struct zc_holding *h);
 /* The position of an iteration over all pieces; initialize it to zero. */
 struct zc_holding_cursor {
     uint32_t slot, piece;
+    size_t earlier; /* the position among the pieces in this node's earlier caches */
 };
-/* Stores the next cached piece in *out, or returns false at the end. Objects that enter or leave
+/* Stores the next piece in *out, or returns false at the end. The pieces in the kept caches of this
+ * node's earlier jobs come first. Objects that enter or leave
  * the cache during the iteration may be missed. */
 bool zc_cache_next_holding(struct zc_cache *c, struct zc_holding_cursor *at,
                            struct zc_holding *out);

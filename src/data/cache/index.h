@@ -16,7 +16,7 @@
  * in order for each key. In a large index that can take minutes (index_queue.h), but reads see
  * queued writes too.
  *
- * Threads: any, except that index_open, index_load and index_close must not run concurrently with
+ * Threads: any, except that index_open and index_close must not run concurrently with
  * other calls.
  */
 #ifndef ZC_CACHE_INDEX_H
@@ -76,7 +76,7 @@ struct index_object {
     uint32_t chunk_size, nchunks, present;
     bool complete;
     const uint64_t *bits; /* bitmap of nchunks bits, valid during the callback; NULL if complete */
-    const struct zc_digest *sums; /* likewise: all checksums if it is complete, or else NULL */
+    const struct zc_digest *sums; /* likewise: the checksums by chunk, or NULL if one is missing */
     const char *source;           /* likewise; not NUL-terminated */
     size_t source_len;
 };

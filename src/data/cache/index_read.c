@@ -17,7 +17,7 @@ struct reading {
     struct zc_digest *sum;
     struct index_object object;
     /* Scratch buffer: a copy of the current record outside LMDB's map, for the callbacks, or an
-     * object's chunk bitmap or checksums. */
+     * object's checksums and chunk bitmap. */
     struct zc_buf copy;
     int (*on_load)(void *user, const struct index_object *o);
     int (*on_page)(void *user, uint32_t page, const void *p, size_t n);
@@ -79,7 +79,8 @@ static int read_sum(struct reading *r, struct zc_objid id, uint32_t chunk, struc
 static int load_chunk(void *arg, const MDB_val *k, const MDB_val *v)
 {
     struct reading *r = arg;
-    uint64_t *bits = (uint64_t *)(void *)r->copy.p;
+    struct zc_digest *sums = (void *)r->copy.p;
+    uint64_t *bits = (void *)(sums + r->object.nchunks);
     struct zc_objid id;
     uint32_t chunk;
     struct rec_loc loc;
@@ -87,6 +88,7 @@ static int load_chunk(void *arg, const MDB_val *k, const MDB_val *v)
         chunk >= r->object.nchunks)
         return -EBADMSG;
     bits[chunk / 64] |= (uint64_t)1 << chunk % 64;
+    sums[chunk] = loc.sum;
     r->object.present++;
     return 0;
 }
@@ -128,9 +130,10 @@ static int load_object(void *arg, const MDB_val *k, const MDB_val *v)
         load_content(r, &rec);
     } else {
         size_t bytes = ((size_t)n + 63) / 64 * sizeof(uint64_t);
-        if (zc_buf_reserve(&r->copy, bytes) < 0)
+        if (zc_buf_reserve(&r->copy, n * sizeof(*o->sums) + bytes) < 0)
             return -ENOMEM;
-        o->bits = memset(r->copy.p, 0, bytes);
+        o->sums = (const void *)r->copy.p;
+        o->bits = memset(r->copy.p + n * sizeof(*o->sums), 0, bytes);
         int e = index_walk(r->txn, r->x->db.loc, &id.id, load_chunk, r);
         if (e < 0)
             return e;

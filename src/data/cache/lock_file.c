@@ -68,6 +68,7 @@ bool marker_read(int fd, struct marker *out)
     out->ending = marker_number(text, "ending", 10) == 1;
     out->keep = marker_number(text, "keep", 10) == 1;
     out->read_only = marker_number(text, "read-only", 10) == 1;
+    out->shares = marker_number(text, "shares", 10) == 1;
     out->pid = (long)marker_number(text, "pid", 10);
     out->chunk = marker_number(text, "chunk", 10);
     out->machine = marker_number(text, "machine", 16);
@@ -84,7 +85,7 @@ int marker_write(int fd, const struct marker *m, const char *identity)
     int n = asprintf(&text,
                      MARKER_MAGIC MARKER_ENDING
                      "0\npid %ld\nkeep %d\nchunk %llu\nmachine %llx\ninode %llu\nread-only %d\n"
-                     "identity %s\n",
+                     "shares 1\nidentity %s\n",
                      (long)getpid(), m->keep, (unsigned long long)m->chunk,
                      (unsigned long long)m->machine, (unsigned long long)st.st_ino, m->read_only,
                      identity);

@@ -11,6 +11,7 @@
  *     machine 0           on a shared file system: the owning machine's ID, in hex
  *     inode 1234          this file's inode number, which reveals a copied directory
  *     read-only 1         the daemon does not use the staging directory; absent before 0.7
+ *     shares 1            the daemon thaws a file before it changes it (store.h); absent before 0.11
  *     identity s3://...   the cache's identity, up to the end of the line
  *     removing 0 0        present only during removal; earlier releases wrote their progress here
  */
@@ -23,7 +24,7 @@
 #define MARKER_TEXT 4096
 
 struct marker {
-    bool keep, ending, removing, read_only;
+    bool keep, ending, removing, read_only, shares;
     long pid;
     uint64_t chunk, machine, inode; /* 0 if absent from the file */
     char identity[MARKER_TEXT];     /* truncated if longer */

@@ -232,3 +232,16 @@ int trash_sweep(int dir, _Atomic bool *stop, unsigned *removed)
     }
     return busy;
 }
+
+int trash_remove_cache(int dir, const char *name)
+{
+    char trash[TRASH_NAME_MAX];
+    zc_autoclose int cache = cache_dir_open(dir, name);
+    zc_autoclose int lock =
+        cache < 0 ? -1
+                  : openat(cache, MARKER_NAME, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    int r = lock < 0 ? -errno : marker_lock(cache, lock);
+    if (r >= 0)
+        r = trash_put(dir, name, trash);
+    return r < 0 ? r : trash_remove(dir, trash, zc_steal_fd(&lock), NULL);
+}

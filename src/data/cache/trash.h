@@ -45,6 +45,8 @@ int trash_put(int dir, const char *name, char out[TRASH_NAME_MAX]);
  * it, else -1; this function closes it. Returns 0 when everything is removed, -EWOULDBLOCK if
  * another process is removing the directory, or -ECANCELED if `stop` was set. */
 int trash_remove(int dir, const char *name, int take_lock, _Atomic bool *stop);
+/* Removes the cache `name` unless it is locked, which gives -EWOULDBLOCK. */
+int trash_remove_cache(int dir, const char *name);
 /* Removes everything in the open directory except its lock file. */
 int trash_clear(int dir_fd, _Atomic bool *stop);
 /* Removes all `removed-...` entries of `dir` and adds their number to *removed. Returns the number

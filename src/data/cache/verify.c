@@ -90,6 +90,7 @@ static int verify_chunk(struct verify *v, uint32_t chunk)
         return 1;
     char name[STORE_NAME_MAX];
     atomic_fetch_add(&c->stats.bad_chunks, 1);
+    store_disown(v->fd);
     zc_warn("%s/%s: chunk %u is corrupt", c->store->path, store_file_name(v->id, name), chunk);
     return 0;
 }
@@ -181,8 +182,7 @@ static bool verify_wanted(struct zc_cache *c, void *user)
     return wanted;
 }
 
-/* Called with the lock, returns with it, lets go of it meanwhile. */
-static void verify_slot(struct zc_cache *c, uint32_t n)
+void verify_slot(struct zc_cache *c, uint32_t n)
 {
     struct slot *s = table_slot(&c->table, n);
     struct zc_objid id = s->id;
@@ -322,12 +322,12 @@ static int verify_entry(void *user, struct zc_objid id, const struct stat *st)
     if ((uint64_t)st->st_size != s->size)
         return 1;
     if (!(s->flags & SLOT_COMPLETE)) {
-        if (st->st_nlink > 1) /* its last records were lost, and other objects need all of it */
-            return 1;
         zc_autoclose int fd = store_file_open(c->store, id, O_RDWR);
+        if (fd < 0 || !store_thaw(fd)) /* its last records were lost, and others need all of it */
+            return 1;
         /* The former owner may have more of it than the index knows. */
-        bool shared = fd >= 0 && c->inherited && cache_lock_exclusive(fd) < 0;
-        if (fd < 0 || (!shared && cache_punch(fd, s->size, c->shift, slot_bits(s, c->shift)) < 0))
+        bool shared = c->inherited && cache_lock_exclusive(fd) < 0;
+        if (!shared && cache_punch(fd, s->size, c->shift, slot_bits(s, c->shift)) < 0)
             return 1;
     }
     s->flags |= SLOT_SEEN;

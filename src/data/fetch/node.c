@@ -106,7 +106,11 @@ int zc_object_request_for_peer(struct zc_object *via, uint64_t off, uint64_t len
         r = fetch_verify(o, off, len);
     if (r < 0)
         return r;
-    fetch_object_ref(o); /* as in zc_object_request */
+    const struct fetch_name *name = atomic_load(&o->name);
+    if ((reach == ZC_REACH_PRESENT || reach == ZC_REACH_IN_FLIGHT) &&
+        zc_fetch_sibling_has(via->src, name->path, name->version, o->size, off))
+        reach = ZC_REACH_STORE; /* the request ends at that cache */
+    fetch_object_ref(o);        /* as in zc_object_request */
     pthread_mutex_lock(&o->lock);
     if (fetch_present(o, off, len))
         r = 1;

@@ -88,8 +88,8 @@ void zc_fetch_renamed(struct zc_fetch *f, struct zc_fetch_src *src,
                     now = zc_fetch_objid(src, to->path, to->version, to->size);
     if (rename_open_object(f, was, now, to))
         rename_open_object(f, was, now, to); /* a disk failure may have added a second object */
-    else
-        zc_cache_rename(f->cache, was, now, src->identity, to->path);
+    else if (zc_cache_rename(f->cache, was, now, src->identity, to->path))
+        zc_fetch_offer(src, to->path, to->version, to->size);
 }
 
 /* ------------------------------------------------------------------ renames in progress */

@@ -187,6 +187,7 @@ static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
                                           .direct_io = f->cfg.direct_io,
                                           .direct_passthrough = f->cfg.direct_passthrough,
                                           .access_log = f->cfg.access_log};
+    zc_fetch_set_passthrough(f->cfg.fetch, f->can_pass);
     f->mountpoint = strdup(f->cfg.mountpoint);
     f->callers = fuse_callers_new();
     f->caller_mounts = fuse_caller_mounts_new();

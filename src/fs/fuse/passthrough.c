@@ -26,6 +26,7 @@ bool fuse_disable_passthrough(struct zc_fuse *f, const char *why, ...)
     va_list ap;
     if (!atomic_exchange(&f->can_pass, false))
         return false; /* only the first caller records its reason */
+    zc_fetch_set_passthrough(f->cfg.fetch, false);
     int n = snprintf(f->passthrough_off_text, sizeof(f->passthrough_off_text), "off: ");
     va_start(ap, why);
     vsnprintf(f->passthrough_off_text + n, sizeof(f->passthrough_off_text) - (size_t)n, why, ap);

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.guides import Guide
+from support.guides import Guide, run_commands
 from support.loopback import Nodes
 from support.paths import ROOT
 from support.recorded_bucket import recorded_bucket  # noqa: F401
@@ -52,6 +52,27 @@ def test_the_jobs_of_a_sweep_see_each_others_names(zc, bucket, setup, numbers):
         mounts = [bucket.mount(*options) for _ in range(2)]
     assert [os.listdir(m.join("logs")) for m in mounts] == [["version_0"]] * 2
     assert [start_version(m.join("logs")) for m in mounts] == numbers
+
+
+def test_the_trials_of_the_guides_sweep_download_the_data_once(zc, idle_clock, bucket):
+    """A stand-in for the training waits until all trials have read the data, because the first to end drops its cache."""
+    for number in range(20):
+        bucket.put(f"imagenet/train/{number}", b"%d" % number * 10_000)
+    Path(zc.work, "examples").mkdir()
+    Path(zc.work, "examples/image_folder.py").write_text("""
+import pathlib, sys, time
+size = sum(len(path.read_bytes()) for path in pathlib.Path(sys.argv[1]).iterdir())
+pathlib.Path(sys.argv[2]).write_text(str(size))
+pathlib.Path(f"done-{sys.argv[4]}").touch()
+deadline = time.monotonic() + 600
+while len(list(pathlib.Path().glob("done-*"))) < 3 and time.monotonic() < deadline:
+    time.sleep(0.05)
+""")
+    [recipe] = [block for block in Guide("applications", {"my-bucket": bucket.name}).blocks("commands") if "trial" in block]
+    run_commands(zc, recipe, {**zc.daemon_env, **bucket.proxy.env()})
+    assert sorted(bucket.keys_of("GetObject")) == sorted(f"imagenet/train/{number}" for number in range(20))
+    assert sorted(bucket.keys_of("PutObject")) == [f"runs/epochs-{epochs}" for epochs in (10, 20, 40)]
+    assert [path for path in Path(zc.work, "cache").rglob("*") if path.is_file()] == []
 
 
 def test_the_hits_of_a_shared_ccache_upload_nothing(bucket, work):

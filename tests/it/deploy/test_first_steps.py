@@ -154,7 +154,7 @@ def test_the_example_cache_fits_the_disk_that_the_guide_names(loop_disk, zc):  #
 
 
 @pytest.mark.needs("root")
-def test_the_jobs_of_the_sweep_share_one_mount(paste, work):
+def test_each_trial_of_the_sweep_saves_its_result(paste, work):
     pathlib.Path(work, "train.py").write_text(SWEEP_JOB)
     paste("applications", omit=("mkdir", "umount"), replace={"examples/image_folder.py": "train.py"})
     assert [paste.read(f"runs/epochs-{epochs}") for epochs in (10, 20, 40)] == [b"cat dog"] * 3

@@ -212,11 +212,15 @@ class Mount:
         if self.process:
             self.process.wait(seconds)
         assert self.path not in mounts_below(self.path), "the mount is still there"
-        if not self.keep:
+        if not self.keep and not self.has_sibling():
             # Who a node of a cluster is outlives its cache.
             left = [n for n in os.listdir(self.cache) if not n.endswith(".node")]
             assert left == [], f"left in the cache: {self.left()}"
         self.over = True
+
+    def has_sibling(self):
+        """Does another mount of the test still have a cache in the same directory?"""
+        return any(m is not self and m.cache == self.cache and (m.keep or not m.over) for m in self.zc.mounts)
 
     def left(self):
         return sorted(glob.glob(self.cache + "/**", recursive=True))[:20]
@@ -420,7 +424,7 @@ class Zcache:
             point, made = self.place()
             cache = cache or made
         words = [source] if isinstance(source, str) else list(source)
-        options = ["--cache-dir", cache, "--cache-size", size, "--log-directory", self.logs, *options]
+        options = ["--cache-dir", cache, *(["--cache-size", size] if size else []), "--log-directory", self.logs, *options]
         if keep:
             options.append("--keep-cache")
         env = self._env_for_daemon(cache, server, env)

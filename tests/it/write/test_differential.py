@@ -25,7 +25,7 @@ from support.differential.programs import PROGRAMS
 from support.differential.reference import Reference
 from support.differential.separate_mounts import first_difference
 from support.differential.sequence_run import SequenceRun
-from support.differential.sequences import EVENTS, draw
+from support.differential.sequences import EVENTS, SIBLING_EVENTS, draw
 from support.differential.trees import matches
 from support.layouts import LAYOUTS
 from support.paths import ROOT
@@ -73,7 +73,8 @@ PLANTED = {
 }
 # name -> a fault, and the kind of violation that it causes in a sequence of jobs
 PLANTED_IN_SEQUENCES = {
-    "no-reuse": (Fault("data/cache/store_lock.c", "if (store_reuse(s, cfg, until))", "if (false)"), "downloaded_again"),
+    "no-sharing": (Fault("data/fetch/sharing.c", "size && s->sharing.location && !s->closed", "false"), "downloaded_again"),
+    "any-principal": (Fault("data/cache/siblings/lookup.c", "offer->principal == offer_principal(f)", "true"), "leak"),
 }
 GATE_SEQUENCES = range(1, 10)
 CLUSTERS_AT_ONCE = 16  # in the layout `single`
@@ -259,7 +260,8 @@ def test_a_sequence_of_jobs_sees_current_names_and_downloads_once(zc, idle_clock
 
 def test_the_sequences_of_the_gate_have_each_event():
     sequences = [draw(seed) for seed in GATE_SEQUENCES]
-    assert {event for sequence in sequences for job in sequence.jobs for event in job.events} == {*EVENTS, "upgrade"}
+    events = {event for sequence in sequences for job in sequence.jobs for event in job.events}
+    assert events == {*EVENTS, *SIBLING_EVENTS, "upgrade"}
     assert {sequence.nodes for sequence in sequences} == {1, 2}
 
 

@@ -241,7 +241,7 @@ static bool content_restore_group(struct zc_cache *c, uint32_t slot)
 
 void content_load(struct zc_cache *c, uint32_t slot, const struct index_object *o)
 {
-    if (!o->sums)
+    if (!o->complete || !o->sums)
         return;
     uint64_t key =
         content_scope(o->source, o->source_len) ^ content_hash(o->size, o->sums, o->nchunks);

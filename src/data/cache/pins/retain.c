@@ -9,8 +9,7 @@ uint64_t zc_cache_retain_limit(struct zc_cache *c)
 {
     pthread_mutex_lock(&c->lock);
     budget_crowded(c); /* refreshes free_bytes */
-    uint64_t reachable = (uint64_t)ZC_MAX((int64_t)c->used + c->free_bytes, 0);
-    uint64_t size = ZC_MIN(c->capacity, reachable);
+    uint64_t size = ZC_MIN(c->capacity, free_space_limit(c));
     pthread_mutex_unlock(&c->lock);
     return size * ZC_RETAIN_PERCENT / 100;
 }

@@ -16,8 +16,7 @@
 #include <fcntl.h>
 #include <string.h>
 
-#define AGING_RATE 2      /* bytes that lose their link for each byte of new data */
-#define BACKING_MODE 0600 /* of a backing file that was never linked */
+#define AGING_RATE 2 /* bytes that lose their link for each byte of new data */
 
 struct view_link {
     struct view_link *next; /* several sources may show one object */
@@ -110,7 +109,7 @@ bool zc_cache_view_has(struct zc_cache *c, struct zc_objid id)
 bool view_may_show(struct zc_cache *c, int fd)
 {
     struct stat st;
-    return (fstat(fd, &st) < 0 || (st.st_mode & 07777) != BACKING_MODE) &&
+    return (fstat(fd, &st) < 0 || !(store_is_thawed(&st) || store_is_frozen(&st))) &&
            faccessat(c->store->dirfd, ZC_VIEW_DIR, F_OK, 0) == 0;
 }
 
@@ -147,7 +146,7 @@ static int link_check(struct zc_cache *c, uint32_t slot, const struct zc_view_en
     /* The inode of deduplicated files cannot have the attributes of each name. A later mount
      * without privileges must be able to read the file, and view_may_show to recognize it. */
     if (content_is_shared(c, slot) || !(e->mode & S_IRUSR) ||
-        (e->mode == BACKING_MODE && c->has_peers && s->size > zc_cache_piece_size(c)))
+        ((e->mode | S_ISVTX) == STORE_FROZEN && c->has_peers && s->size > zc_cache_piece_size(c)))
         return -EPERM;
     if (!content_has_page(&c->content, slot))
         return 0;

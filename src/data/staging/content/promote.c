@@ -132,12 +132,15 @@ static int promote_adopt(struct zc_staged *f, const struct promotion *n)
                                  .sums = n->sums,
                                  .dir = s->dirfd,
                                  .name = name,
-                                 .taken = reserved};
+                                 .taken = reserved,
+                                 .links = zc_fetch_src_links(f->source->fetch)};
     int r = zc_cache_adopt(s->cfg.cache, &file);
     if (r < 0) {
         pthread_mutex_lock(&f->lock);
         f->space.reserved = reserved;
         pthread_mutex_unlock(&f->lock);
+    } else {
+        zc_fetch_offer(f->source->fetch, f->path, f->remote.attr.version, n->size);
     }
     return r;
 }

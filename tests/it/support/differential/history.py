@@ -3,7 +3,7 @@
 
 1. A job sees the store as it was at the job's start. Only in an outage may it get an error, or miss the changes of
    another machine.
-2. A node downloads each version of a source's file once, as long as its cache has space."""
+2. The mounts of a node together download each version of a file once, as long as the cache has space."""
 
 import collections
 import os
@@ -13,7 +13,7 @@ FAILED = object()
 
 
 class Fault(NamedTuple):
-    kind: str  # "stale", "own_change_missing", "error" or "downloaded_again"
+    kind: str  # "stale", "own_change_missing", "error", "leak" or "downloaded_again"
     key: str
 
 

@@ -23,6 +23,13 @@ EVENTS = {
     "full_cache": 0.1,
     "outage": 0.4,  # from the job's first request until it has read its input
 }
+# The same for what other mounts do in the node's cache directory. They have their own random numbers.
+SIBLING_EVENTS = {
+    "overlap": 0.4,  # a job with any sources reads at the same time
+    "sibling_killed": 0.2,  # such a job is killed at its first download
+    "other_credentials": 0.2,  # a job whose keys may only list tries to read
+    "full_disk": 0.1,  # a job fills the disk with other data, and keeps its cache
+}
 NEW_MOUNT = {"remount", "other_point", "other_sources", "kill"}
 SAVES = ["checkpoint", "overwrite", "delete", "rotate"]
 MOUNT_POINTS = 3
@@ -36,6 +43,7 @@ class Job(NamedTuple):
     point: int
     sources: str
     action: str
+    sibling_sources: str = "data_only"
 
     def __str__(self):
         events = ", ".join(sorted(self.events)) or "no event"
@@ -71,7 +79,7 @@ def draw_job(rng, node, previous):
 
 
 def draw(seed):
-    rng = random.Random(seed)
+    rng, sibling_rng = random.Random(seed), random.Random(f"siblings {seed}")
     nodes, upgrades = rng.choice([1, 1, 1, 2]), rng.random() < 0.25
     jobs = []
     for _ in range(rng.choice([3, 4])):
@@ -81,5 +89,8 @@ def draw(seed):
         # The earlier release runs only the node's first job.
         if upgrades and node == 0 and len(earlier) == 1:
             job = job._replace(events=job.events | {"upgrade"})
+        if earlier or not (upgrades and node == 0):
+            events = {event for event, probability in SIBLING_EVENTS.items() if sibling_rng.random() < probability}
+            job = job._replace(events=job.events | events, sibling_sources=sibling_rng.choice(list(SOURCE_SETS)))
         jobs.append(job)
     return Sequence(seed, nodes, jobs)

@@ -162,7 +162,8 @@ int zc_vfs_cache_upload(struct zc_vfs *v, uint64_t root, const char *path,
                               .path = path,
                               .size = of->size,
                               .sums = sums,
-                              .taken = file->taken};
+                              .taken = file->taken,
+                              .links = zc_fetch_src_links(d->src->fetch)};
     int r = sums ? 0 : -ENOMEM;
     if (r == 0 && zc_cache_has(v->cache, f.id))
         r = -EEXIST;
@@ -170,6 +171,8 @@ int zc_vfs_cache_upload(struct zc_vfs *v, uint64_t root, const char *path,
         r = zc_cache_checksum(v->cache, file->fd, of->size, i, &sums[i]);
     if (r == 0)
         r = keep_adopt(v, &f, file->fd, file->folder);
+    if (r == 0)
+        zc_fetch_offer(d->src->fetch, path, of->version, of->size);
     if (r == -EEXIST)
         keep_metadata(v, d->src->fetch, path, of, file->fd);
     vfs_dir_unpin(v, d);
