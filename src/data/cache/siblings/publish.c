@@ -38,14 +38,14 @@ static void publish_postdate(int fd, const struct stat *twin)
                                             {ns / ZC_NS_PER_S, ns % ZC_NS_PER_S}});
 }
 
-void zc_siblings_offer_chunk(struct zc_cache *c, const struct zc_shared_file *f, struct zc_cobj *o,
+bool zc_siblings_offer_chunk(struct zc_cache *c, const struct zc_shared_file *f, struct zc_cobj *o,
                              uint32_t chunk, struct zc_digest sum, bool completes)
 {
     struct offer offer = {.principal = offer_principal(f), .id = o->id, .sum = sum};
     struct stat st;
     struct twin t;
     if (!offers_are_usable(c))
-        return;
+        return false;
     bool frozen = completes && f->links && !c->store->machine && fchmod(o->fd, STORE_FROZEN) == 0 &&
                   fstat(o->fd, &st) == 0;
     bool has_twin = frozen && twin_find(c, f, true, &t);
@@ -56,6 +56,5 @@ void zc_siblings_offer_chunk(struct zc_cache *c, const struct zc_shared_file *f,
     offers_put(c, f->name, chunk, offer);
     if (frozen && !has_twin && o->nchunks > 1)
         zc_siblings_offer(c, f);
-    if (has_twin)
-        zc_siblings_merge(c, f);
+    return has_twin;
 }

@@ -27,8 +27,9 @@ struct zc_shared_file {
 /* ------------------------------------------------------------------ giving */
 
 /* Offers a chunk that zc_cobj_commit has just recorded. If that `completes` the object, the caller
- * must not have given its file to a reader yet. */
-void zc_siblings_offer_chunk(struct zc_cache *c, const struct zc_shared_file *f, struct zc_cobj *o,
+ * must not have given its file to a reader yet. Returns true if a sibling has completed it too, so that
+ * zc_siblings_merge is due. */
+bool zc_siblings_offer_chunk(struct zc_cache *c, const struct zc_shared_file *f, struct zc_cobj *o,
                              uint32_t chunk, struct zc_digest sum, bool completes);
 /* Offers all that this cache has of the file. */
 void zc_siblings_offer(struct zc_cache *c, const struct zc_shared_file *f);

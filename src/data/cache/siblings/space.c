@@ -55,6 +55,14 @@ static bool space_unlink(int cache, int dir, const char *name)
     return true;
 }
 
+static bool space_is_resident(struct zc_cache *c, struct zc_objid id)
+{
+    pthread_mutex_lock(&c->lock);
+    bool resident = table_find(&c->table, id) != SLOT_NONE;
+    pthread_mutex_unlock(&c->lock);
+    return resident;
+}
+
 static void space_shed_directory(struct zc_cache *c, struct shedding *s, const char *name,
                                  unsigned number)
 {
@@ -67,7 +75,7 @@ static void space_shed_directory(struct zc_cache *c, struct shedding *s, const c
         struct stat st;
         if (fstatat(dirfd(d), file, &st, AT_SYMLINK_NOFOLLOW) < 0)
             continue;
-        if (st.st_nlink > 1 && zc_digest_parse(file, &id.id) == 0 && zc_cache_has_some(c, id)) {
+        if (st.st_nlink > 1 && zc_digest_parse(file, &id.id) == 0 && space_is_resident(c, id)) {
             s->kept = true;
         } else if (space_unlink(cache, dirfd(d), file)) {
             s->deleted = true;
