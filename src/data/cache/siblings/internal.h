@@ -80,8 +80,8 @@ enum offers_flag { OFFERS_HAVE_LEGACY, OFFERS_HAVE_LINKS, OFFERS_FLAGS };
 
 /* Opens the table, or opens it again if it has been deleted, and reads its flags. */
 void offers_open(struct zc_cache *c);
-/* Deletes the table in the cache directory `dir` if this user has no cache left there. */
-void offers_tidy(int dir);
+/* Deletes the table in the cache directory `dir` if this user and machine have no cache left there. */
+void offers_tidy(int dir, uint64_t machine);
 bool offers_are_usable(const struct zc_cache *c);
 /* Returns false if the flag could not be written. */
 bool offers_set_flag(struct zc_cache *c, enum offers_flag flag);

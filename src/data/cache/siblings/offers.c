@@ -12,7 +12,6 @@
  */
 #include "data/cache/cache_priv.h"
 
-#include "base/host.h"
 #include "base/log.h"
 #include "data/cache/trash.h"
 
@@ -98,18 +97,27 @@ void offers_open(struct zc_cache *c)
         s->flags |= (unsigned)offers_read_flag(c, flag) << flag;
 }
 
-void offers_tidy(int dir)
+/* A cache whose lock file cannot be read may be one that a daemon is creating. */
+static bool offers_serve(int dir, const char *cache, uint64_t machine)
+{
+    struct marker m;
+    struct stat st;
+    zc_autoclose int fd = cache_dir_open(dir, cache);
+    if (fd < 0 || fstat(fd, &st) < 0 || st.st_uid != geteuid())
+        return false;
+    zc_autoclose int lock = openat(fd, MARKER_NAME, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    return lock < 0 || !marker_read(lock, &m) || m.machine == machine;
+}
+
+void offers_tidy(int dir, uint64_t machine)
 {
     char table[TABLE_NAME_MAX];
-    struct stat st;
     autodir DIR *d = cache_dir_list(dir, ".");
     for (const char *name; (name = cache_dir_next(d));) {
-        if (store_is_dir_name(name) && fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
-            st.st_uid == geteuid())
+        if (store_is_dir_name(name) && offers_serve(dir, name, machine))
             return;
     }
-    unlinkat(dir, offers_file_name(0, table), 0);
-    unlinkat(dir, offers_file_name(zc_machine_id(), table), 0);
+    unlinkat(dir, offers_file_name(machine, table), 0);
 }
 
 bool offers_are_usable(const struct zc_cache *c)
