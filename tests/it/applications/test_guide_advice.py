@@ -55,7 +55,7 @@ def test_the_jobs_of_a_sweep_see_each_others_names(zc, bucket, setup, numbers):
 
 
 def test_the_trials_of_the_guides_sweep_download_the_data_once(zc, idle_clock, bucket):
-    """A stand-in for the training waits until all trials have read the data, because the first to end drops its cache."""
+    """The stand-in for the training waits until all trials have read the data, because an ending one drops it."""
     for number in range(20):
         bucket.put(f"imagenet/train/{number}", b"%d" % number * 10_000)
     Path(zc.work, "examples").mkdir()
@@ -68,7 +68,8 @@ deadline = time.monotonic() + 600
 while len(list(pathlib.Path().glob("done-*"))) < 3 and time.monotonic() < deadline:
     time.sleep(0.05)
 """)
-    [recipe] = [block for block in Guide("applications", {"my-bucket": bucket.name}).blocks("commands") if "trial" in block]
+    blocks = Guide("applications", {"my-bucket": bucket.name}).blocks("commands")
+    [recipe] = [block for block in blocks if "trial" in block]
     run_commands(zc, recipe, {**zc.daemon_env, **bucket.proxy.env()})
     assert sorted(bucket.keys_of("GetObject")) == sorted(f"imagenet/train/{number}" for number in range(20))
     assert sorted(bucket.keys_of("PutObject")) == [f"runs/epochs-{epochs}" for epochs in (10, 20, 40)]

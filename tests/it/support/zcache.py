@@ -424,7 +424,8 @@ class Zcache:
             point, made = self.place()
             cache = cache or made
         words = [source] if isinstance(source, str) else list(source)
-        options = ["--cache-dir", cache, *(["--cache-size", size] if size else []), "--log-directory", self.logs, *options]
+        limit = ["--cache-size", size] if size else []
+        options = ["--cache-dir", cache, *limit, "--log-directory", self.logs, *options]
         if keep:
             options.append("--keep-cache")
         env = self._env_for_daemon(cache, server, env)

@@ -73,7 +73,8 @@ PLANTED = {
 }
 # name -> a fault, and the kind of violation that it causes in a sequence of jobs
 PLANTED_IN_SEQUENCES = {
-    "no-sharing": (Fault("data/fetch/sharing.c", "size && s->sharing.location && !s->closed", "false"), "downloaded_again"),
+    "no-sharing": (Fault("data/fetch/sharing.c", "size && s->sharing.location && !s->closed", "false"),
+                   "downloaded_again"),
     "any-principal": (Fault("data/cache/siblings/lookup.c", "offer->principal == offer_principal(f)", "true"), "leak"),
 }
 GATE_SEQUENCES = range(1, 10)

@@ -62,7 +62,8 @@ class Node:
         return self.zc.mount([self.argument(path, prefix) for path, prefix, _ in sources], *options,
                              *(f"{option}={path}" for path, _, option in sources if option), "--allow-tmpfs",
                              "--metadata-ttl", "1h", point=str(point), cache=str(self.top / "cache"), keep=True,
-                             size=f"{size}MiB", server=self.run.proxy, env={"AWS_ACCESS_KEY_ID": f"{keys}{self.number}"})
+                             size=f"{size}MiB", server=self.run.proxy,
+                             env={"AWS_ACCESS_KEY_ID": f"{keys}{self.number}"})
 
     def start(self, job):
         self.sources, self.outdated, options = SOURCE_SETS[job.sources], set(), []
@@ -205,8 +206,9 @@ class SequenceRun:
         return node.sources if node.number in self.upgraded else SOURCE_SETS[job.sibling_sources]
 
     def view_faults(self, mount, sources, node, in_outage):
-        return [fault for path, prefix, _ in sources
-                for fault in self.history.view_faults(observe(mount.path + path, prefix), prefix, node.number, in_outage)]
+        views = {prefix: observe(mount.path + path, prefix) for path, prefix, _ in sources}
+        return [fault for prefix, seen in views.items()
+                for fault in self.history.view_faults(seen, prefix, node.number, in_outage)]
 
     def kill_sibling(self, node, job, number):
         """Kills a sibling while it holds the claim of a download, or else when it has read everything."""
