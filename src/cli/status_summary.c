@@ -20,7 +20,8 @@ void status_cache_limit_print(struct screen *s, const json_t *v)
         screen_row(
             s, "", "the disk has space for %s, because %s must stay free: " ZC_CACHE_DISK_REMEDY,
             STATUS_SIZE(v, "cache.disk_limit_bytes"), STATUS_SIZE(v, "cache.disk_reserve_bytes"));
-    else if (status_cache_limit(v) < zc_json_count(v, "cache.capacity_bytes"))
+    else if (status_cache_limit(v) <
+             zc_json_count(v, "cache.capacity_bytes") / 100 * 99) /* the index takes some */
         screen_row(s, "", "the disk lacks the space for a cache of %s: " ZC_CACHE_DISK_REMEDY,
                    STATUS_SIZE(v, "cache.capacity_bytes"));
 }

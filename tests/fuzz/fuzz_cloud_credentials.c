@@ -25,6 +25,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         strpbrk(keys->secret, "\r\n"))
         abort();
     s3_keys_unref(keys);
-    json_decref(cloud_jwt_claims(text));
+    json_decref(s3_jwt_claims(text));
     return 0;
 }

@@ -166,11 +166,33 @@ int s3_from_role(const struct s3_cred_lookup *s, struct s3_keys *source, struct 
     sts_arg(&args, "&ExternalId=", s->p->v[S3_SET_EXTERNAL_ID]);
     snprintf(words, sizeof(words), "role %.200s, assumed with the keys of %.250s", role,
              source->source);
-    const char *session = s->p->v[S3_SET_SESSION_NAME]; /* policies can depend on it */
     int r = sts_ask(s, "AssumeRole", &args, source, words, out, why);
-    if (r == 0)
-        s3_keys_set_role(*out, "assumed role", session ? session : "", role);
-    return r;
+    if (r < 0)
+        return r;
+    /* A session's rights can depend on its caller and its name, which may be new for each job. */
+    const char *session = s->p->v[S3_SET_SESSION_NAME], *external = s->p->v[S3_SET_EXTERNAL_ID];
+    zc_autofree char *caller =
+        zc_text_format("%llx\n%s\n%s", (unsigned long long)source->local_principal,
+                       session ? session : "", external ? external : "");
+    if (caller)
+        s3_keys_set_role(*out, "assumed role", caller, role);
+    if (session || source->local_principal & ZC_PRINCIPAL_TRANSIENT)
+        (*out)->local_principal |= ZC_PRINCIPAL_TRANSIENT;
+    return 0;
+}
+
+/* A session's rights can depend on the token's subject. Without one, the principal stays transient. */
+static void sts_set_web_principals(struct s3_keys *keys, const char *role, const char *token)
+{
+    uint64_t transient = keys->local_principal;
+    json_auto_t *claims = s3_jwt_claims(token);
+    zc_autofree char *caller =
+        zc_text_format("%s\n%s", zc_json_text(claims, "iss"), zc_json_text(claims, "sub"));
+    /* No access key ID contains a space, so static keys cannot pose as the role. */
+    s3_keys_set_principal(keys, "assumed role", role);
+    keys->local_principal = transient;
+    if (caller && zc_json_text(claims, "sub")[0])
+        s3_keys_set_role(keys, "web identity", caller, role);
 }
 
 int s3_from_web_identity(const struct s3_cred_lookup *s, bool env, struct s3_keys **out,
@@ -198,7 +220,7 @@ int s3_from_web_identity(const struct s3_cred_lookup *s, bool env, struct s3_key
     sts_arg(&args, "&WebIdentityToken=", token);
     snprintf(words, sizeof(words), "role %.200s by web identity (%.250s)", role, file);
     r = sts_ask(s, "AssumeRoleWithWebIdentity", &args, NULL, words, out, why);
-    if (r == 0) /* no access key ID contains a space, so static keys cannot pose as the role */
-        s3_keys_set_principal(*out, "assumed role", role);
+    if (r == 0)
+        sts_set_web_principals(*out, role, token);
     return r;
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The hash of a principal. Nodes of different releases compare it, so it must not change. */
+/* The parts of principals. Nodes of different releases compare their hash, so it must not change. */
 #include "backend/aws/principal.h"
+
+#include "base/codec.h"
 
 #include <openssl/hmac.h>
 #include <string.h>
@@ -14,4 +16,14 @@ uint64_t zc_principal_of(const char *id, const void *proof, size_t len)
     for (size_t i = 0; i < sizeof(principal); i++)
         principal = principal << 8 | mac[i];
     return principal >> 1;
+}
+
+json_t *s3_jwt_claims(const char *token)
+{
+    const char *dot = strchr(token, '.');
+    zc_autofree char *claims = dot ? strndup(dot + 1, strcspn(dot + 1, ".")) : NULL;
+    if (!claims)
+        return NULL;
+    ssize_t n = zc_base64_decode(claims, strlen(claims), ZC_BASE64_ANY, SIZE_MAX, claims);
+    return n < 0 ? NULL : json_loadb(claims, (size_t)n, 0, NULL);
 }

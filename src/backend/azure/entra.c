@@ -23,7 +23,7 @@
 /* The object ID of a token's owner survives renewals, and is the same on all nodes. */
 static int entra_set_principal(int result, struct s3_keys *const *keys)
 {
-    json_auto_t *claims = result == 0 ? cloud_jwt_claims((*keys)->secret) : NULL;
+    json_auto_t *claims = result == 0 ? s3_jwt_claims((*keys)->secret) : NULL;
     if (zc_json_text(claims, "oid")[0])
         s3_keys_set_principal(*keys, zc_json_text(claims, "tid"), zc_json_text(claims, "oid"));
     return result;

@@ -58,13 +58,3 @@ int cloud_jwt_sign(json_t *header, json_t *claims, const char *pem, struct zc_bu
                             "the private key is not an unencrypted RSA key in PEM format");
     return out->failed ? zc_error_set(why, -ENOMEM, "out of memory") : 0;
 }
-
-json_t *cloud_jwt_claims(const char *token)
-{
-    const char *dot = strchr(token, '.');
-    zc_autofree char *claims = dot ? strndup(dot + 1, strcspn(dot + 1, ".")) : NULL;
-    if (!claims)
-        return NULL;
-    ssize_t n = zc_base64_decode(claims, strlen(claims), ZC_BASE64_ANY, SIZE_MAX, claims);
-    return n < 0 ? NULL : json_loadb(claims, (size_t)n, 0, NULL);
-}

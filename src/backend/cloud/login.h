@@ -56,7 +56,5 @@ int cloud_token_exchange(struct cloud_login *l, const char *url, const char *con
  * PEM format. It adds the algorithm to `header` and the times to `claims`; NULL means -ENOMEM. */
 int cloud_jwt_sign(json_t *header, json_t *claims, const char *pem, struct zc_buf *out,
                    struct zc_error *why);
-/* Returns the claims of a JSON Web Token without verifying them, or NULL. */
-json_t *cloud_jwt_claims(const char *token);
 
 #endif

@@ -86,6 +86,10 @@ void zc_fetch_renamed(struct zc_fetch *f, struct zc_fetch_src *src,
 {
     struct zc_objid was = zc_fetch_objid(src, from->path, from->version, from->size),
                     now = zc_fetch_objid(src, to->path, to->version, to->size);
+    struct zc_shared_file old, renamed;
+    if (fetch_shared_file(src, from->path, from->version, from->size, &old) &&
+        fetch_shared_file(src, to->path, to->version, to->size, &renamed))
+        zc_siblings_rename(f->cache, &old, &renamed);
     if (rename_open_object(f, was, now, to))
         rename_open_object(f, was, now, to); /* a disk failure may have added a second object */
     else if (zc_cache_rename(f->cache, was, now, src->identity, to->path))

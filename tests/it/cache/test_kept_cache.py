@@ -97,12 +97,12 @@ def test_caches_are_listed_and_removed(zc, source):
     assert r.returncode == 1 and "cache list" in r.stderr
 
 
-def test_the_second_mount_of_a_source_says_what_it_costs(zc, source):
-    m = zc.mount(f"file://{source}")
-    point, _ = zc.place()
-    r = zc.ok("mount", "--cache-dir", m.cache, f"file://{source}", point)
-    assert f"process {m.pid}" in r.stderr and "of its own" in r.stderr
-    zc.ok("umount", point)
+def test_the_second_mount_of_a_source_reads_the_first_ones_data(zc, source):
+    first = zc.mount(f"file://{source}")
+    first.warm("")
+    second = zc.mount(f"file://{source}", point=zc.place()[0], cache=first.cache)
+    assert_same_files(second, source)
+    assert second.status()["backend"]["bytes"] == 0
 
 
 def test_folders_in_place_of_cached_files(zc, source):

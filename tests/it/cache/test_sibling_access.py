@@ -2,11 +2,13 @@
 # ruff: noqa: F811 (parameters name imported fixtures)
 """Whose data a mount may take from the other caches in its directory: credentials, users, stores and releases."""
 
+import base64
 import os
 import shutil
 from pathlib import Path
 
 import pytest
+from servers import aws
 from support.cache_index import wait_for_index
 from support.credentials import SIZE, epoch, issuer, setting, store  # noqa: F401
 from support.data import make_bytes
@@ -59,7 +61,7 @@ def test_new_temporary_keys_need_one_confirmation(machine):
 
 
 # way -> whether zcache knows the role behind the keys
-WAYS = {"imds": True, "web_identity": True, "assume_role": True, "sso": True, "container": False, "process": False}
+WAYS = {"imds": True, "web_identity": False, "web_identity_jwt": True, "assume_role": True, "sso": True, "container": False, "process": False}
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -71,13 +73,32 @@ def test_a_role_with_new_keys_downloads_nothing(zc, setting, issuer, way):
         m.umount()
         return status["bytes"]
 
-    server = getattr(setting, way)()
+    server = getattr(setting, way.removesuffix("_jwt"))()
+    if way.endswith("_jwt"):
+        claims = base64.urlsafe_b64encode(b'{"iss": "cluster", "sub": "trainer"}').decode().rstrip("=")
+        Path(setting.env["AWS_WEB_IDENTITY_TOKEN_FILE"]).write_text(f"e30.{claims}.signature")
     _, cache = zc.place()
     assert job("first") == 5 * SIZE
     if way == "imds":
         server.current = None
     assert job("second") == (0 if WAYS[way] else 5)
     assert len(issuer.issued) == 2
+
+
+@pytest.mark.parametrize(("differs", "downloaded"), [("caller", 5 * SIZE), ("session", 5)])
+def test_the_sessions_of_a_role_are_told_apart(zc, setting, differs, downloaded):
+    """Some stores give a session the rights of its caller, whatever the role."""
+    def job(name):
+        caller, session = (name, "") if differs == "caller" else ("first", f"role_session_name = {name}\n")
+        setting.config(f"[default]\nrole_arn = {aws.ROLE}\nsource_profile = base\n{session}"
+                       f"[profile base]\naws_access_key_id = {caller}\naws_secret_access_key = secret\n")
+        m = setting.mount("--cache-name", name, point=zc.place()[0], cache=cache, keep=True)
+        assert epoch(m, range(5)) == []
+        return m.status()["backend"]["bytes"]
+
+    setting.sts().callers |= {name: ("secret", None) for name in ("first", "second")}
+    _, cache = zc.place()
+    assert [job("first"), job("second")] == [5 * SIZE, downloaded]
 
 
 @pytest.mark.parametrize("kind", ["file", "hub", on("webhdfs"), on("gcs"), on("azure")])

@@ -27,11 +27,12 @@ class Disk:
         self.machine, self.client, self.sets = machine, client, {}
 
     def mount(self, name, *options, size=DEFAULT_SIZE, **kw):
+        """The source is the first component of the data set's name."""
         if name not in self.sets:
             self.sets[name] = {f"{name}/{i}": make_bytes(MIB // 2, f"{name} {i}") for i in range(2 * SET // MIB)}
             for key, content in self.sets[name].items():
                 self.client.put_object(Bucket=self.machine.url[5:], Key=key, Body=content)
-        return self.machine.mount([name, "out"], "--allow-tmpfs", "--writable=/out", "--prefetch", "off",
+        return self.machine.mount([name.split("/")[0], "out"], "--allow-tmpfs", "--writable=/out", "--prefetch", "off",
                                   "--chunk-size", "1MiB", *options, size=size, **kw)
 
     def epoch(self, m, name):
@@ -161,3 +162,34 @@ def test_repeated_downloads_displace_only_abandoned_caches(disk, abandoned):
     shares = [disk.epoch(m, "second") for _ in range(4)]
     assert (shares[-1] == 0) == abandoned, shares
     assert (len(list(directory.glob("objects/*/*"))) < len(disk.sets["set"])) == abandoned
+
+
+@pytest.mark.parametrize("how", ["epochs", "warm", "pin"])
+def test_other_data_of_the_same_source_displaces_an_idle_cache(disk, how):
+    disk.job("all/first")
+    m = disk.mount("all/second")
+    if how == "epochs":
+        assert [disk.epoch(m, "all/second") for _ in range(4)][-1] == 0
+    else:
+        disk.machine.zc.ok(how, m.join("all/second"))
+        assert disk.epoch(m, "all/second") == 0
+
+
+def test_a_series_of_saves_leaves_an_idle_cache_alone(disk):
+    point, _ = disk.machine.zc.place()
+    disk.job("set", point=point)
+    m = disk.machine.mount("out", "--allow-tmpfs", "--writable", size=DEFAULT_SIZE, keep=False)
+    for number in range(10):
+        Path(m.join(f"step-{number}")).write_bytes(os.urandom(3 * MIB))
+        settle([m])
+    m.umount()
+    assert disk.job("set", point=point) == 0
+
+
+def test_an_idle_cache_of_the_same_source_gives_up_inodes(disk):
+    disk.job("all/first")
+    status = os.statvfs(disk.machine.cache)
+    subprocess.run(["mount", "-o", f"remount,size={4 * DISK},nr_inodes={status.f_files - status.f_ffree + 90}",
+                    disk.machine.cache], check=True)
+    m = disk.mount("all/second")
+    assert [disk.epoch(m, "all/second") for _ in range(3)][-1] < 0.5

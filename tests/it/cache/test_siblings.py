@@ -41,7 +41,7 @@ SUCCESSORS = {
     "not kept": ([], [], {"keep": False}, False),
     "smaller cache": ([], [], {"size": "1MiB"}, False),
     "no deduplication": (["--no-dedup"], ["--no-dedup"], {}, False),
-    "writable": (["--writable"], ["--writable"], {}, False),
+    "writable": (["--writable"], ["--writable"], {"keep": False}, False),
     "equal scope": (["--cache-scope", "a"], ["--cache-scope", "a"], {}, False),
     "other scope": (["--cache-scope", "a"], ["--cache-scope", "b"], {}, True),
     "only one scope": (["--cache-scope", "a"], [], {}, True),
@@ -58,6 +58,14 @@ def test_a_later_job_leaves_the_earlier_cache_whole(machine, case):
     again = machine.mount(["data", "out"], *own, point=point)
     assert machine.read(again) == 0
     assert sibling_bytes(again) == again.status()["cache"]["checked_chunks"] == 0
+
+
+@pytest.mark.parametrize("passthrough", ["auto", "off"])
+def test_successive_writable_jobs_keep_one_copy(machine, passthrough):
+    points = [machine.zc.place()[0] for _ in range(3)]
+    downloads = [machine.job(["data"], "--writable", "--passthrough", passthrough, point=point) for point in points * 2]
+    assert downloads == [DATA] + [0] * 5
+    assert stored_bytes(machine.cache) == DATA
 
 
 @pytest.mark.parametrize("prefixes", [("data", "data/val"), ("data/val", "data")], ids=["narrower", "wider"])
@@ -139,6 +147,11 @@ def test_saved_and_renamed_files_are_not_downloaded(machine):
     writer.umount()
     reader = machine.mount("out", "--prefetch", "off")
     assert {name: reader.read(name) for name in saved} == saved
+    next_job = machine.mount(["out", "other"], "--writable", "--prefetch", "off")
+    out = Path(next_job.join("out"))
+    (out / "moved").rename(out / "previous")
+    (out / "direct").rename(out / "old")
+    assert [next_job.read(f"out/{name}") for name in ("previous/file", "old")] == [saved["moved/file"], saved["direct"]]
     assert machine.downloaded == 0
 
 
@@ -223,7 +236,7 @@ def test_a_touched_file_is_verified_once(machine):
 @pytest.mark.parametrize("seed", range(2))
 def test_a_damaged_table_only_costs_downloads(machine, seed):
     machine.job("data")
-    [table] = Path(machine.cache).glob("shared.*")
+    [table] = Path(machine.cache).glob("*/offers")
     rng, content = random.Random(seed), bytearray(table.read_bytes())
     for at in [at for at in range(0, len(content), 56) if any(content[at:at + 56])]:
         content[rng.randrange(at, min(at + 56, len(content)))] ^= 1 << rng.randrange(8)
@@ -298,9 +311,10 @@ def test_the_commands_count_shared_files_once(machine):
     wait_for_index(m)
     m.umount()
     newer, older = machine.caches()
+    table = Path(newer["path"], "offers").stat().st_blocks * 512
     assert [source.split()[0] for source in newer["sources"]] == [f"{machine.url}/data", f"{machine.url}/other"]
     for cache in newer, older:
-        assert DATA <= cache["bytes"] - cache["exclusive_bytes"] <= DATA + 5 * 4096
+        assert DATA <= cache["bytes"] - cache["exclusive_bytes"] <= DATA + 5 * 4096 + table
     listed = machine.command("list")
     assert f"{machine.url}/other" in listed and listed.count("removing it would free") == 2
     total = newer["bytes"] + older["exclusive_bytes"]

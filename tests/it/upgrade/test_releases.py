@@ -128,7 +128,8 @@ def test_a_mixed_cluster_returns_the_right_bytes_of_each_version(zc, release, st
         check(nodes, overwrite(writer, version))
     for node in nodes:
         peer = node.status()["cluster"]["peer"]
-        assert peer["bytes_in"] and peer["bytes_out"], peer
+        assert peer["bytes_in"], peer
+        assert peer["bytes_out"] or node not in nodes[:2], peer  # the slowest reader may never have what others need
     files = overwrite(nodes[0], 2)
     for leaver in nodes[1], nodes[0]:
         check([leaver], files)

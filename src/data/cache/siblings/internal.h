@@ -13,6 +13,7 @@
 
 #include <pthread.h>
 
+#define OFFERS_FILE "offers"
 #define OFFER_LOCKS 64
 #define RUNNING_LOCK_OFFSET 0 /* each daemon has a read lock on this byte of the table */
 
@@ -24,6 +25,15 @@ struct sibling_name {
 struct sibling_list {
     struct sibling_name *at;
     size_t n, cap;
+};
+
+/* What needs space from idle caches. Downloads take it only from caches that are abandoned, or that have
+ * had their source and so might have been this cache. */
+enum space_need {
+    NEED_WRITTEN,   /* or the disk's reserve */
+    NEED_REQUESTED, /* by `zcache warm` or a pin; or an inode */
+    NEED_REPEATED,  /* any other download, as far as this cache has had to repeat downloads */
+    SPACE_NEEDS
 };
 
 struct siblings {
@@ -42,7 +52,8 @@ struct siblings {
     struct sibling_list all; /* including this cache */
     int64_t listed_mtime_ns; /* of the cache directory; 0 if a change might not alter it */
     _Atomic size_t last_hit;
-    struct sibling_list yielding;     /* the idle caches that last gave way */
+    struct sibling_list yielding;     /* the idle caches that give way */
+    _Atomic int64_t yielding_ns;      /* when that list was made */
     _Atomic int64_t release_until_ns; /* see siblings_release */
 
     /* Protected by the cache's lock: */
@@ -50,8 +61,8 @@ struct siblings {
     uint64_t expected;
     bool shedding; /* a thread is deleting files, and owns next_directory */
     unsigned next_directory;
-    uint64_t shed_bytes;      /* that idle caches have given up for downloads */
-    int64_t shed_after_ns[2]; /* the next attempt, for downloads and for written data */
+    uint64_t shed_bytes;                /* that idle caches have given up for downloads */
+    int64_t shed_after_ns[SPACE_NEEDS]; /* the next attempt */
 };
 
 /* ------------------------------------------------------------------ offers.c: the table */
@@ -80,8 +91,6 @@ enum offers_flag { OFFERS_HAVE_LEGACY, OFFERS_HAVE_LINKS, OFFERS_FLAGS };
 
 /* Opens the table, or opens it again if it has been deleted, and reads its flags. */
 void offers_open(struct zc_cache *c);
-/* Deletes the table in the cache directory `dir` if this user and machine have no cache left there. */
-void offers_tidy(int dir, uint64_t machine);
 bool offers_are_usable(const struct zc_cache *c);
 /* Returns false if the flag could not be written. */
 bool offers_set_flag(struct zc_cache *c, enum offers_flag flag);
@@ -122,16 +131,15 @@ int sibling_file_open(struct zc_cache *c, const struct sibling_file *file, off_t
 bool siblings_next_file(struct zc_cache *c, const struct zc_shared_file *f, struct zc_objid id,
                         struct sibling_file *file);
 
-/* An idle or running sibling of this user and machine that is to be kept. */
-struct kept_sibling {
+/* Another cache of this user and machine, idle or in use. */
+struct sibling {
     const char *name;
     int dir, lock;
     const struct marker *marker;
 };
 /* Calls fn for each such cache. */
-void siblings_each_kept(struct zc_cache *c,
-                        void (*fn)(struct zc_cache *c, const struct kept_sibling *k, void *user),
-                        void *user);
+void siblings_each(struct zc_cache *c,
+                   void (*fn)(struct zc_cache *c, const struct sibling *k, void *user), void *user);
 /* Returns true if no daemon or command holds this lock file of a cache. */
 bool sibling_is_idle(int lock);
 
@@ -161,10 +169,13 @@ bool twin_is_older(const struct stat *a, const struct stat *b);
 
 /* ------------------------------------------------------------------ space.c */
 
-/* Deletes some files of idle kept caches, if they have to give way to `written` data or to a download.
- * Returns false if it has deleted nothing. Called with the lock held; drops it temporarily. */
-bool siblings_make_space(struct zc_cache *c, bool written);
-/* While written data lacks space, deletes the idle caches' links to a file that is being evicted.
+/* Deletes some files of idle kept caches, if they have to give way. `source` is the identity of the
+ * download's source, or NULL. Returns false if it has deleted nothing. Called with the lock held; drops it
+ * temporarily. */
+bool siblings_make_space(struct zc_cache *c, enum space_need need, const char *source);
+/* Deletes the idle caches' separate copies of a file, which this cache has and is going to keep. */
+void siblings_replace_copies(struct zc_cache *c, struct zc_objid id);
+/* While written or requested data lacks space, deletes the idle caches' links to a file that is being evicted.
  * Returns their number. */
 nlink_t siblings_release(struct zc_cache *c, struct zc_objid id);
 

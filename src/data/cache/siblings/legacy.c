@@ -96,7 +96,7 @@ static bool legacy_is_wanted(int dir, const struct zc_cache_config *cfg)
 }
 
 /* Opens the index as the cache's own daemon would, and seals it as it was. */
-static void legacy_offer_locked(struct zc_cache *c, const struct kept_sibling *k, const char *path)
+static void legacy_offer_locked(struct zc_cache *c, const struct sibling *k, const char *path)
 {
     struct zc_index *index;
     enum index_found found;
@@ -115,13 +115,13 @@ static void legacy_offer_locked(struct zc_cache *c, const struct kept_sibling *k
     index_close(index, true, found == INDEX_TRUSTED);
 }
 
-static void legacy_offer_sibling(struct zc_cache *c, const struct kept_sibling *k, void *user)
+static void legacy_offer_sibling(struct zc_cache *c, const struct sibling *k, void *user)
 {
     const struct zc_cache_config *cfg = user;
     char path[PATH_MAX];
     struct marker m;
     struct stat st;
-    if (k->marker->chunk != c->chunk_size || !legacy_is_wanted(k->dir, cfg) ||
+    if (!k->marker->keep || k->marker->chunk != c->chunk_size || !legacy_is_wanted(k->dir, cfg) ||
         snprintf(path, sizeof(path), "%s/%s", cfg->dir, k->name) >= PATH_MAX ||
         store_lock_wait(c->store->parent, k->name, k->dir, k->lock, zc_now_ns() + LEGACY_WAIT_NS) !=
             1 ||
@@ -138,6 +138,6 @@ void legacy_offer_siblings(struct zc_cache *c, const struct zc_cache_config *cfg
 {
     if (!offers_are_usable(c))
         return;
-    siblings_each_kept(c, legacy_offer_sibling, (void *)cfg);
+    siblings_each(c, legacy_offer_sibling, (void *)cfg);
     offers_open(c); /* another mount may have done the work meanwhile */
 }

@@ -123,9 +123,8 @@ int sibling_file_open(struct zc_cache *c, const struct sibling_file *file, off_t
     return fd >= 0 && lseek(fd, off, SEEK_DATA) == off ? zc_steal_fd(&fd) : -1;
 }
 
-void siblings_each_kept(struct zc_cache *c,
-                        void (*fn)(struct zc_cache *c, const struct kept_sibling *k, void *user),
-                        void *user)
+void siblings_each(struct zc_cache *c,
+                   void (*fn)(struct zc_cache *c, const struct sibling *k, void *user), void *user)
 {
     autodir DIR *d = cache_dir_list(c->store->parent, ".");
     for (const char *name; (name = cache_dir_next(d));) {
@@ -137,8 +136,8 @@ void siblings_each_kept(struct zc_cache *c,
         zc_autoclose int lock =
             dir < 0 ? -1 : openat(dir, MARKER_NAME, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
         if (lock >= 0 && fstat(dir, &st) == 0 && st.st_uid == geteuid() && marker_read(lock, &m) &&
-            m.keep && m.machine == c->store->machine)
-            fn(c, &(struct kept_sibling){name, dir, lock, &m}, user);
+            m.machine == c->store->machine)
+            fn(c, &(struct sibling){name, dir, lock, &m}, user);
     }
 }
 

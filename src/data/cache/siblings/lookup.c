@@ -73,6 +73,21 @@ void zc_siblings_confirm(struct zc_cache *c, const struct zc_shared_file *f)
     }
 }
 
+void zc_siblings_rename(struct zc_cache *c, const struct zc_shared_file *from,
+                        const struct zc_shared_file *to)
+{
+    if (from->size != to->size || !offers_are_usable(c) || siblings_count(c) < 2)
+        return;
+    for (uint32_t chunk = 0; chunk < cache_nchunks(from->size, c->shift); chunk++) {
+        struct offers known;
+        lookup_all(c, from, chunk, &known);
+        for (unsigned i = 0; i < known.n; i++) {
+            if (lookup_judge(from, &known.at[i]) != ZC_OFFERED_NO)
+                offers_put(c, to->name, chunk, known.at[i]);
+        }
+    }
+}
+
 bool zc_siblings_read(struct zc_cache *c, const struct zc_shared_file *f, uint32_t chunk,
                       uint64_t wanted, uint8_t *out)
 {

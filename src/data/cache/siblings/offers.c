@@ -2,7 +2,8 @@
 /*
  * The table of offers.
  *
- * The table is a sparse file. Its first page has one byte for each offers_flag. The offers of blocks
+ * The table is one sparse file with a hard link in each cache, so it disappears with the last one.
+ * Its first page has one byte for each offers_flag. The offers of blocks
  * follow, with one page for each recent chunk. Then come the offers of chunks, in several levels of
  * pages, each eight times as long as the last. An offer goes to the first level in which its page has
  * space, so the file grows with its contents.
@@ -13,10 +14,12 @@
 #include "data/cache/cache_priv.h"
 
 #include "base/log.h"
+#include "data/cache/store_priv.h"
 #include "data/cache/trash.h"
 
 #include <errno.h>
 #include <stdio.h>
+#include <sys/file.h>
 
 #define PAGE_BYTES 4096
 #define PAGE_OFFERS (PAGE_BYTES / sizeof(struct offer))
@@ -26,19 +29,12 @@
 #define LEVELS_MIN 2
 #define LEVELS_MAX 5  /* 22 million offers in 1.1 GiB; further ones replace others */
 #define DISK_SHARE 32 /* the last level takes at most this fraction of the disk */
-#define TABLE_NAME_MAX 48
+#define DIRECTORY_WAIT_NS ZC_NS_PER_S
+#define DIRECTORY_POLL_US 2000
 
 static_assert(sizeof(struct offer) == 56, "a stored format");
 
 /* ------------------------------------------------------------------ the file */
-
-static const char *offers_file_name(uint64_t machine, char out[TABLE_NAME_MAX])
-{
-    int n = snprintf(out, TABLE_NAME_MAX, "shared.%u", (unsigned)geteuid());
-    if (machine)
-        snprintf(out + n, TABLE_NAME_MAX - (size_t)n, ".%llx", (unsigned long long)machine);
-    return out;
-}
 
 /* Without a boot ID the result is random, so that siblings verify each file. */
 static uint64_t offers_boot(void)
@@ -59,65 +55,70 @@ static unsigned offers_levels(uint64_t disk_size)
     return ZC_MAX(levels, (unsigned)LEVELS_MIN);
 }
 
-static int offers_open_file(const struct zc_cache *c)
+struct table_search {
+    ino_t inode; /* the lowest, so that all daemons choose the same one among copies; 0: none */
+    char path[STORE_DIR_NAME_MAX + sizeof(OFFERS_FILE)];
+};
+
+static void offers_consider(struct table_search *search, const char *cache, int dir)
 {
-    char name[TABLE_NAME_MAX];
     struct stat st;
-    zc_autoclose int fd = openat(c->store->parent, offers_file_name(c->store->machine, name),
-                                 O_RDWR | O_CREAT | O_NOFOLLOW | O_NOATIME | O_CLOEXEC, 0600);
-    if (fd < 0 || fstat(fd, &st) < 0)
+    if (fstatat(dir, OFFERS_FILE, &st, AT_SYMLINK_NOFOLLOW) < 0 || !S_ISREG(st.st_mode) ||
+        (search->inode && st.st_ino >= search->inode))
+        return;
+    search->inode = st.st_ino;
+    snprintf(search->path, sizeof(search->path), "%.*s/" OFFERS_FILE, STORE_DIR_NAME_MAX - 1,
+             cache);
+}
+
+static void offers_consider_sibling(struct zc_cache *c, const struct sibling *k, void *user)
+{
+    offers_consider(user, k->name, k->dir);
+}
+
+/* Links the siblings' table into this cache, or creates one. Returns its descriptor or -errno. */
+static int offers_open_file(struct zc_cache *c)
+{
+    struct table_search search = {0};
+    int dir = c->store->dirfd;
+    /* Of the mounts that start together, only one may create a table. */
+    zc_autoclose int lock = cache_dir_open(c->store->parent, ".");
+    int64_t until = zc_now_ns() + DIRECTORY_WAIT_NS;
+    while (flock(lock, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK && zc_now_ns() < until)
+        usleep(DIRECTORY_POLL_US);
+    offers_consider(&search, c->store->name, dir);
+    ino_t own = search.inode;
+    siblings_each(c, offers_consider_sibling, &search);
+    if (search.inode != own) {
+        unlinkat(dir, OFFERS_FILE, 0);
+        linkat(c->store->parent, search.path, dir, OFFERS_FILE, 0);
+    }
+    int fd = openat(dir, OFFERS_FILE, O_RDWR | O_CREAT | O_NOFOLLOW | O_NOATIME | O_CLOEXEC, 0600);
+    if (fd < 0)
         return -errno;
-    if (!S_ISREG(st.st_mode) || st.st_uid != geteuid() || st.st_mode & (S_IWGRP | S_IWOTH))
-        return -EPERM; /* another user could forge offers */
     posix_fadvise(fd, 0, 0, POSIX_FADV_RANDOM);
     fcntl(fd, F_OFD_SETLK,
           &(struct flock){.l_type = F_RDLCK, .l_start = RUNNING_LOCK_OFFSET, .l_len = 1});
-    return zc_steal_fd(&fd);
+    return fd;
 }
 
 void offers_open(struct zc_cache *c)
 {
     struct siblings *s = &c->siblings;
-    struct stat st;
     if (s->table < 0) {
-        char name[TABLE_NAME_MAX];
         s->boot = offers_boot();
         s->levels = offers_levels(c->disk_size);
         s->table = offers_open_file(c);
         if (s->table < 0)
-            zc_warn("cannot use the file %s in the cache directory (%s), so this mount shares no "
-                    "data with other mounts: delete that file, or name another --cache-dir",
-                    offers_file_name(c->store->machine, name), strerror(-s->table));
-    } else if (fstat(s->table, &st) == 0 && st.st_nlink == 0 && !c->store->removed) {
+            zc_warn("cannot open %s/" OFFERS_FILE " (%s), so this mount shares no data with others",
+                    c->store->path, strerror(-s->table));
+    } else if (!c->store->removed && !store_is_named(c->store->dirfd, OFFERS_FILE, s->table)) {
         zc_autoclose int fd = offers_open_file(c);
         if (fd >= 0 && dup3(fd, s->table, O_CLOEXEC) >= 0)
             s->flags = 0;
     }
     for (enum offers_flag flag = 0; flag < OFFERS_FLAGS; flag++)
         s->flags |= (unsigned)offers_read_flag(c, flag) << flag;
-}
-
-/* A cache whose lock file cannot be read may be one that a daemon is creating. */
-static bool offers_serve(int dir, const char *cache, uint64_t machine)
-{
-    struct marker m;
-    struct stat st;
-    zc_autoclose int fd = cache_dir_open(dir, cache);
-    if (fd < 0 || fstat(fd, &st) < 0 || st.st_uid != geteuid())
-        return false;
-    zc_autoclose int lock = openat(fd, MARKER_NAME, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
-    return lock < 0 || !marker_read(lock, &m) || m.machine == machine;
-}
-
-void offers_tidy(int dir, uint64_t machine)
-{
-    char table[TABLE_NAME_MAX];
-    autodir DIR *d = cache_dir_list(dir, ".");
-    for (const char *name; (name = cache_dir_next(d));) {
-        if (store_is_dir_name(name) && offers_serve(dir, name, machine))
-            return;
-    }
-    unlinkat(dir, offers_file_name(machine, table), 0);
 }
 
 bool offers_are_usable(const struct zc_cache *c)

@@ -2,7 +2,7 @@
 /*
  * Sharing between siblings: the caches of one user in one cache directory, in use or kept.
  *
- * The file DIR/shared.UID is a hash table of offers. An offer says under which object ID a chunk was
+ * Their common file `offers` is a hash table. An offer says under which object ID a chunk was
  * cached, with which checksum, and with whose credentials. Offers are only hints and are never
  * withdrawn: a copied chunk must match its checksum, and a linked file must be frozen (store.h).
  *
@@ -34,6 +34,9 @@ bool zc_siblings_offer_chunk(struct zc_cache *c, const struct zc_shared_file *f,
 /* Offers all that this cache has of the file. */
 void zc_siblings_offer(struct zc_cache *c, const struct zc_shared_file *f);
 
+/* Repeats the siblings' offers of a file under the name that a rename has given it. */
+void zc_siblings_rename(struct zc_cache *c, const struct zc_shared_file *from,
+                        const struct zc_shared_file *to);
 /* Offers the block at `off` of an incomplete chunk (blocks.h). Later blocks soon replace the offer. */
 void zc_siblings_offer_block(struct zc_cache *c, const struct zc_shared_file *f, uint64_t off,
                              struct zc_digest sum);
@@ -81,7 +84,7 @@ enum zc_linked { ZC_LINKED_NO, ZC_LINKED_UNVERIFIED, ZC_LINKED_YES };
 enum zc_linked zc_siblings_link(struct zc_cache *c, const struct zc_shared_file *f,
                                 const char *source, const char *path);
 /* In the background, verifies a complete object if necessary, and replaces its backing file with a link
- * if a sibling has an older copy. */
+ * if a sibling has an older copy. Without `links`, a kept cache deletes the copies of idle ones instead. */
 void zc_siblings_merge(struct zc_cache *c, const struct zc_shared_file *f);
 
 #endif

@@ -10,6 +10,7 @@
 
 #include "data/cache/instance.h"
 #include "data/cache/lock_file.h"
+#include "data/cache/summary.h"
 #include "data/cache/trash.h"
 
 #include <errno.h>
@@ -19,7 +20,8 @@
 #define RETRY_FACTOR 10 /* a search in vain takes at most this fraction of the time */
 
 struct shedding {
-    int64_t idle_ns; /* for which a cache must have been unused */
+    enum space_need need;
+    const char *source;
     struct sibling_list caches;
     bool deleted, kept; /* some file */
     uint64_t freed;
@@ -34,13 +36,26 @@ static bool space_has_staged_files(const struct zc_cache *c, const char *name)
 }
 
 /* A daemon writes its lock file when it starts and when it shuts down. */
-static void space_add_cache(struct zc_cache *c, const struct kept_sibling *k, void *user)
+static bool space_is_abandoned(const struct zc_cache *c, const struct sibling *k)
+{
+    struct stat st;
+    return c->age_step_ns && fstat(k->lock, &st) == 0 &&
+           (zc_wall_ns() - st.st_mtim.tv_sec * ZC_NS_PER_S) / ZC_POLICY_STEPS >= c->age_step_ns;
+}
+
+static bool space_has_source(const struct sibling *k, const char *source)
+{
+    uint64_t used;
+    json_auto_t *sources = source ? summary_read(k->dir, &used) : NULL;
+    return sources && summary_has_source(sources, source, strlen(source));
+}
+
+static void space_add_cache(struct zc_cache *c, const struct sibling *k, void *user)
 {
     struct shedding *s = user;
-    struct stat st;
-    if (fstat(k->lock, &st) == 0 &&
-        (!s->idle_ns || zc_wall_ns() - st.st_mtim.tv_sec * ZC_NS_PER_S >= s->idle_ns) &&
+    if (k->marker->keep &&
         strncmp(k->marker->identity, ZC_CACHE_NAMED, strlen(ZC_CACHE_NAMED)) != 0 &&
+        (s->need == NEED_WRITTEN || space_is_abandoned(c, k) || space_has_source(k, s->source)) &&
         sibling_is_idle(k->lock) && !c->siblings.has_pins(k->dir) &&
         !space_has_staged_files(c, k->name))
         sibling_list_add(&s->caches, k->name);
@@ -97,7 +112,7 @@ static void space_remove_emptied(struct zc_cache *c, struct shedding *s)
 static void space_shed(struct zc_cache *c, struct shedding *s)
 {
     unsigned *next = &c->siblings.next_directory;
-    siblings_each_kept(c, space_add_cache, s);
+    siblings_each(c, space_add_cache, s);
     for (unsigned i = 0; i < STORE_OBJECT_DIRS && !s->deleted; i++) {
         *next = (*next + 1) % STORE_OBJECT_DIRS;
         for (size_t k = 0; k < s->caches.n; k++)
@@ -107,72 +122,88 @@ static void space_shed(struct zc_cache *c, struct shedding *s)
         space_remove_emptied(c, s);
 }
 
-/* Takes ownership of the list. */
-static void space_set_yielding(struct siblings *s, struct sibling_list caches)
-{
-    pthread_mutex_lock(&s->lock);
-    free(s->yielding.at);
-    s->yielding = caches;
-    pthread_mutex_unlock(&s->lock);
-}
-
-/* Downloads take only as much as this cache has had to download again. */
-static bool space_may_shed(const struct zc_cache *c, bool written)
+static bool space_may_shed(const struct zc_cache *c, enum space_need need)
 {
     const struct siblings *s = &c->siblings;
-    return offers_are_usable(c) && c->tidied && zc_now_ns() >= s->shed_after_ns[written] &&
-           (written || (c->age_step_ns && s->shed_bytes < c->stats.redownloaded_bytes));
+    return offers_are_usable(c) && c->tidied && zc_now_ns() >= s->shed_after_ns[need] &&
+           (need != NEED_REPEATED || s->shed_bytes < c->stats.redownloaded_bytes);
 }
 
-bool siblings_make_space(struct zc_cache *c, bool written)
+bool siblings_make_space(struct zc_cache *c, enum space_need need, const char *source)
 {
     zc_assert_locked(&c->lock);
     struct siblings *s = &c->siblings;
-    if (written)
+    if (need != NEED_REPEATED)
         s->release_until_ns = zc_now_ns() + RETRY_NS;
-    if (!space_may_shed(c, written) || (s->shedding && !written))
+    if (!space_may_shed(c, need) || (s->shedding && need == NEED_REPEATED))
         return false;
     if (s->shedding) {
         pthread_cond_wait(&c->changed, &c->lock);
         return true;
     }
     s->shedding = true;
-    struct shedding shed = {.idle_ns = written ? 0 : c->age_step_ns * ZC_POLICY_STEPS};
+    struct shedding shed = {.need = need, .source = source};
     int64_t began = zc_now_ns();
     pthread_mutex_unlock(&c->lock);
     space_shed(c, &shed);
-    if (written)
-        space_set_yielding(s, shed.caches);
-    else
-        free(shed.caches.at);
+    free(shed.caches.at);
     pthread_mutex_lock(&c->lock);
     int64_t now = zc_now_ns();
     if (shed.deleted) {
         c->free_bytes += (int64_t)shed.freed;
         s->expected -= ZC_MIN(s->expected, shed.freed);
-        s->shed_bytes += written ? 0 : shed.freed;
-        free_space_refresh(c, false);
+        s->shed_bytes += need == NEED_REPEATED ? shed.freed : 0;
+        free_space_refresh(c, true);
         if (c->takes_free) /* a default size's usual margin would cost further files */
             c->capacity = ZC_MAX(c->capacity, c->used + (uint64_t)ZC_MAX(c->free_bytes, 0));
     } else {
-        s->shed_after_ns[written] = now + ZC_MAX(RETRY_NS, RETRY_FACTOR * (now - began));
+        s->shed_after_ns[need] = now + ZC_MAX(RETRY_NS, RETRY_FACTOR * (now - began));
     }
     s->shedding = false;
     pthread_cond_broadcast(&c->changed);
     return shed.deleted;
 }
 
-nlink_t siblings_release(struct zc_cache *c, struct zc_objid id)
+/* ------------------------------------------------------------------ single files */
+
+static void space_list_yielding(struct zc_cache *c)
 {
     struct siblings *s = &c->siblings;
+    struct shedding all = {.need = NEED_WRITTEN};
+    if (s->yielding_ns && zc_now_ns() - s->yielding_ns < RETRY_NS)
+        return;
+    siblings_each(c, space_add_cache, &all);
+    pthread_mutex_lock(&s->lock);
+    free(s->yielding.at);
+    s->yielding = all.caches;
+    s->yielding_ns = zc_now_ns();
+    pthread_mutex_unlock(&s->lock);
+}
+
+/* Deletes the object's files in the idle caches that give way: those with `several` links, or the others.
+ * Returns their number. */
+static nlink_t space_delete_object(struct zc_cache *c, struct zc_objid id, bool several)
+{
     struct sibling_name name;
     char file[STORE_NAME_MAX];
+    struct stat st;
     nlink_t deleted = 0;
+    space_list_yielding(c);
     store_file_name(id, file);
-    for (size_t i = 0;
-         zc_now_ns() < s->release_until_ns && sibling_list_get(s, &s->yielding, i, &name); i++) {
+    for (size_t i = 0; sibling_list_get(&c->siblings, &c->siblings.yielding, i, &name); i++) {
         zc_autoclose int cache = cache_dir_open(c->store->parent, name.text);
-        deleted += cache >= 0 && space_unlink(cache, cache, file);
+        deleted += cache >= 0 && fstatat(cache, file, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+                   (st.st_nlink > 1) == several && space_unlink(cache, cache, file);
     }
     return deleted;
+}
+
+nlink_t siblings_release(struct zc_cache *c, struct zc_objid id)
+{
+    return zc_now_ns() < c->siblings.release_until_ns ? space_delete_object(c, id, true) : 0;
+}
+
+void siblings_replace_copies(struct zc_cache *c, struct zc_objid id)
+{
+    space_delete_object(c, id, false);
 }

@@ -41,14 +41,15 @@ static bool succession_has_common_source(const json_t *sources, const struct zc_
     return false;
 }
 
-static void succession_consider(struct zc_cache *c, const struct kept_sibling *k, void *user)
+static void succession_consider(struct zc_cache *c, const struct sibling *k, void *user)
 {
     struct succession *s = user;
     char node[NODE_NAME_MAX];
     struct stat st;
     uint64_t used;
     json_auto_t *sources = summary_read(k->dir, &used);
-    if (k->marker->chunk != c->chunk_size || !succession_has_common_source(sources, s->cfg))
+    if (!k->marker->keep || k->marker->chunk != c->chunk_size ||
+        !succession_has_common_source(sources, s->cfg))
         return;
     c->siblings.expected = ZC_MAX(c->siblings.expected, used - ZC_MIN(used, c->used));
     if (!s->cfg->clustered || fstat(k->lock, &st) < 0 ||
@@ -129,7 +130,7 @@ void siblings_succeed(struct zc_cache *c, const struct zc_cache_config *cfg)
 {
     struct succession s = {.cfg = cfg};
     if (offers_are_usable(c))
-        siblings_each_kept(c, succession_consider, &s);
+        siblings_each(c, succession_consider, &s);
     if (!*s.largest)
         return;
     if (c->store->fresh && cfg->keep)

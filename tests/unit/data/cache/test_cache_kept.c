@@ -113,12 +113,12 @@ static void copied(void **state, const char *how)
 
 static void test_a_copy_is_read_back(void **state)
 {
-    copied(state, "cd %s && cp -r d8e5* copy && rm -r d8e5* && mv copy d8e55dea2c2e6618");
+    copied(state, "cd %s && cp -r *[0-9a-f] copy && rm -r *[0-9a-f] && mv copy d8e55dea2c2e6618");
 }
 
 static void test_a_restored_cache_is_read_back(void **state)
 {
-    copied(state, "cd %s && cp -a d8e5* copy && rm -r d8e5* && mv copy d8e55dea2c2e6618");
+    copied(state, "cd %s && cp -a *[0-9a-f] copy && rm -r *[0-9a-f] && mv copy d8e55dea2c2e6618");
 }
 
 /* ------------------------------------------------------------------ earlier releases */
