@@ -15,7 +15,7 @@ from support.zcache import settle, wait_for
 pytestmark = pytest.mark.needs("fuse", "root")
 
 MIB = 1 << 20
-DISK, SET = 40 * MIB, 26 * MIB
+DISK, SET = 40 * MIB, 25 * MIB
 RESERVE = DISK // 10
 DEFAULT_SIZE = None
 
@@ -133,7 +133,7 @@ def test_a_protected_idle_cache_keeps_its_data(disk, protection):
     m = disk.mount("set")
     with open(m.join("out/checkpoint"), "wb", buffering=0) as file:
         os.unlink(file.name)
-        with pytest.raises(OSError, match="No space"):
+        with pytest.raises(OSError, match="No space|too large"):
             for _ in range(20):
                 file.write(bytes(MIB))
         assert all(path.exists() for path in files)

@@ -147,8 +147,10 @@ def test_saved_and_renamed_files_are_not_downloaded(machine):
     writer.umount()
     reader = machine.mount("out", "--prefetch", "off")
     assert {name: reader.read(name) for name in saved} == saved
+    assert machine.downloaded == 0
     next_job = machine.mount(["out", "other"], "--writable", "--prefetch", "off")
     out = Path(next_job.join("out"))
+    assert os.listdir(out / "moved") == ["file"]
     (out / "moved").rename(out / "previous")
     (out / "direct").rename(out / "old")
     assert [next_job.read(f"out/{name}") for name in ("previous/file", "old")] == [saved["moved/file"], saved["direct"]]

@@ -188,7 +188,8 @@ static void read_from_cache(struct zc_job *job, bool ending)
         if (!read_request(r, i, &name))
             break;
         reuse_follow_renames(r->source->reuse, &name);
-        if (!zc_object_is_known(fetch, src, name.path, name.version, name.size) ||
+        if ((!zc_object_is_known(fetch, src, name.path, name.version, name.size) &&
+             !zc_fetch_sibling_has(src, name.path, name.version, name.size, name.off)) ||
             zc_object_open_background(fetch, src, name.path, name.version, name.size, &o) != 0)
             continue;
         read_copy(r, o);
