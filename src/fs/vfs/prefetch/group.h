@@ -26,6 +26,7 @@ struct small_files {
 /* Access history of the large files of a group, with one bit per entry. */
 struct large_files {
     uint32_t consumed, prefetched;
+    uint32_t announced; /* its last open was foreseen by a follow job */
 };
 
 struct vfs_group {
@@ -157,6 +158,8 @@ void span_tally(struct zc_vfs *v, struct zc_tally_change change);
 void span_report(const struct span_report *r, size_t size, uint64_t set);
 /* Waits until no report awaits its result. */
 void span_await_reports(struct zc_vfs *v);
+/* Sets or clears the bit of an entry in large_files.announced. */
+void large_set_announced(struct vfs_dir *d, uint32_t index, bool announced);
 /* Reports the consumption of a large file to the cluster, and fetches what the job's other nodes
  * have made likely. */
 void large_share(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);

@@ -21,7 +21,10 @@ struct folder {
     pthread_mutex_t lock;
     unsigned n, asked; /* files; GETs */
     unsigned char got[MOST];
-    bool down; /* refuses all GETs */
+    bool down;    /* refuses all GETs */
+    bool holding; /* GETs wait in `held` */
+    struct zc_req *held[64];
+    unsigned held_n;
 };
 
 static struct folder *folder_of(struct zc_backend *be)
@@ -66,14 +69,33 @@ static void folder_get(struct zc_backend *be, struct zc_req *req)
     req->done(req, r);
 }
 
+static bool folder_hold(struct folder *f, struct zc_req *req)
+{
+    pthread_mutex_lock(&f->lock);
+    bool holds = f->holding && f->held_n < ZC_ARRAY_SIZE(f->held);
+    if (holds)
+        f->held[f->held_n++] = req;
+    pthread_mutex_unlock(&f->lock);
+    return holds;
+}
+
+static void folder_release(struct folder *f)
+{
+    pthread_mutex_lock(&f->lock);
+    f->holding = false;
+    pthread_mutex_unlock(&f->lock);
+    for (unsigned i = 0; i < f->held_n; i++)
+        folder_get(&f->be, f->held[i]);
+}
+
 static void folder_submit(struct zc_backend *be, struct zc_req *req)
 {
     if (req->op == ZC_OP_LIST)
         folder_list(be, req);
-    else if (req->op == ZC_OP_GET)
-        folder_get(be, req);
-    else
+    else if (req->op != ZC_OP_GET)
         req->done(req, -ENOENT);
+    else if (!folder_hold(folder_of(be), req))
+        folder_get(be, req);
 }
 
 static void folder_free(struct zc_backend *be)
@@ -318,6 +340,41 @@ static void shuffled_large_files_are_prefetched_after_a_quarter(void **state)
     reading_free(&t);
 }
 
+static bool is_held(struct folder *f, const char *path)
+{
+    bool held = false;
+    pthread_mutex_lock(&f->lock);
+    for (unsigned i = 0; i < f->held_n; i++)
+        held = held || strcmp(f->held[i]->path, path) == 0;
+    pthread_mutex_unlock(&f->lock);
+    return held;
+}
+
+/* The reader opens the announced files while they are still on their way. */
+static void announced_files_start_no_guesses(void **state)
+{
+    static const char *const paths[] = {"00000", "00001", "00002", "00003", "00004", "00005"};
+    static const uint64_t sizes[] = {100, CT_CHUNK + 1};
+    for (size_t s = 0; s < ZC_ARRAY_SIZE(sizes); s++) {
+        struct reading t;
+        struct zc_follow_stats stats;
+        struct zc_follow_request req = {.paths = paths, .n = ZC_ARRAY_SIZE(paths)};
+        reading_new(&t, 16, sizes[s]);
+        t.f.holding = true;
+        assert_int_equal(zc_vfs_follow(t.w.v, &req, 600'000, &stats), 0);
+        for (unsigned i = 0; i < req.n; i++) {
+            while (!is_held(&t.f, paths[i]))
+                nanosleep(&(struct timespec){.tv_nsec = ZC_NS_PER_MS}, NULL);
+            assert_false(consumes(&t, i));
+        }
+        folder_release(&t.f);
+        vt_wait_for_prefetch(&t.w);
+        has_files(&t, (unsigned)req.n);
+        assert_int_equal(complete(&t), req.n);
+        reading_free(&t);
+    }
+}
+
 static void large_files_are_prefetched_only_into_free_space(void **state)
 {
     struct reading t;
@@ -405,6 +462,7 @@ int main(void)
         cmocka_unit_test(large_files_are_left),
         cmocka_unit_test(large_files_in_order_are_prefetched),
         cmocka_unit_test(shuffled_large_files_are_prefetched_after_a_quarter),
+        cmocka_unit_test(announced_files_start_no_guesses),
         cmocka_unit_test(large_files_are_prefetched_only_into_free_space),
         cmocka_unit_test(a_node_fetches_all_for_a_reader_in_order),
         cmocka_unit_test(what_was_freed_is_read_anew),
