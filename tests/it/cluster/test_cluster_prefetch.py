@@ -165,6 +165,14 @@ def test_files_above_one_chunk_are_prefetched(site):
     assert costs.misses <= 0.4 and costs.store <= 1.01, costs
 
 
+def test_ranks_that_load_their_shards_leave_the_older_checkpoint(site):
+    shard = bytes(33 << 20)
+    keys = fill(site, {f"run/step{step}_rank{rank}.pt": shard for step in (1, 2) for rank in range(4)})
+    samples, mounts = fill(site, data_set(4000, 4000, 10))[::64], site.start(2)
+    site.run(mounts, divide(samples, 2))
+    assert site.run(mounts, divide(keys[4:], 2, shuffle=False), workers=1).store <= 1.01
+
+
 def test_another_job_takes_no_share_of_the_prefetch(site):
     first, second = fill(site, data_set(640, 64)), fill(site, data_set(960, 64, root="other"))
     costs = site.run(site.start(5), divide(first, 2) + divide(second, 3))
