@@ -2,14 +2,18 @@
 """Tests of `zcache refresh`, and of the background refresh of listed directories."""
 
 import os
+import re
 import threading
+import time
 from pathlib import Path
 from typing import Any
 
 import pytest
 from servers.filterproxy import Rejection, Request
+from servers.oddstore import OddStore
 from support.loopback import Nodes
 from support.pins import pins
+from support.upgrade import upgrade
 from support.versions import DAY, Versions, stamp
 from support.watched_bucket import WatchedBucket, watched_bucket  # noqa: F401
 from support.zcache import Mount, Zcache, wait_for
@@ -150,3 +154,18 @@ def test_a_listed_directory_is_refreshed_in_the_background(zc: Zcache, bucket: W
     assert os.listdir(m) == ["old"] and not release.is_set() and "could not be renewed" not in zc.log_tail()
     release.set()
     wait_for(lambda: "new" in os.listdir(m))
+
+
+def test_warm_reports_the_true_age_of_listings(zc):
+    """A recursive listing of `train` claims its sibling `val`, and leaves it to a listing of its own."""
+    keys = [f"ds/{split}/{c}/{i}" for split, n in (("train", 180), ("val", 20)) for c in range(10) for i in range(n)]
+    with OddStore(dict.fromkeys(keys, b"x")) as store:
+        began = time.monotonic()
+        m = zc.mount("s3://bucket", "--metadata-ttl", "1h", server=store)
+        warnings = [zc.run("warm", m.join("ds/val")).stderr]
+        assert list(Path(m.join("ds/val")).rglob("*"))
+        upgrade(m)
+        warnings.append(zc.run("warm", m.join("ds/val")).stderr)
+    ages = re.findall(r"listings up to ([0-9:]+) old", "".join(warnings))
+    seconds = [sum(int(part) * 60 ** i for i, part in enumerate(age.split(":")[::-1])) for age in ages]
+    assert seconds and max(seconds) <= time.monotonic() - began + 2, warnings

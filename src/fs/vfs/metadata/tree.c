@@ -285,7 +285,9 @@ static bool tree_leave(struct vfs_dir *d, int err)
     }
     bool asked = !zc_list_empty(&d->waiters);
     vfs_dir_clear_seen(d);
-    if (!asked)
+    if (asked) /* the caller lists d by itself; a claimed sibling has no such time yet */
+        d->list_asked_ns = zc_now_ns();
+    else
         vfs_list_finish(d);
     pthread_mutex_unlock(&d->lock);
     if (!asked)

@@ -344,7 +344,11 @@ static int walker_dir(void *user, struct vfs_dir *d)
     if (!d->src || d->src->cfg.frozen)
         return 0;
     pthread_mutex_lock(&d->lock);
-    int64_t listed_ns = d->listed_ns ? d->listed_ns : 1;
+    int64_t listed_ns = d->listed_ns;
+    if (!listed_ns && d->listed_s) /* a previous daemon has listed it */
+        listed_ns = a->v->start_ns + (int64_t)(d->listed_s - 1) * ZC_NS_PER_S;
+    if (!listed_ns)
+        listed_ns = 1;
     pthread_mutex_unlock(&d->lock);
     pthread_mutex_lock(&a->v->prefetch_lock);
     a->oldest_listing_ns = zc_warm_older(a->oldest_listing_ns, listed_ns);
