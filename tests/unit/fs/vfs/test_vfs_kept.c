@@ -234,6 +234,30 @@ static void frozen_names_are_kept(void **state)
     nt_free(&t);
 }
 
+static void a_removed_source_leaves_listings_only_for_a_kept_cache(void **state)
+{
+    for (unsigned keeps = 0; keeps <= 1; keeps++) {
+        struct nt_names t;
+        struct kept k;
+        struct zc_vfs_source_config cfg = nt_believed;
+        cfg.identity = KEPT_SOURCE;
+        cfg.frozen = true;
+        cfg.at = "job";
+        nt_new(&t, cfg);
+        t.w.v->cfg.keep_listings = keeps;
+        nt_put(&t.shop, "x", "1");
+        struct zc_node node;
+        char names[64];
+        assert_int_equal(nt_look(&t, "job", &node), 0);
+        assert_int_equal(vt_list(&t.w, node.id, names), 0);
+        kept_wait(&t, KEPT_ROOT_KEY, &k, 1);
+        assert_int_equal(zc_vfs_source_remove(t.w.v, t.source, false, NULL), 0);
+        kept_wait(&t, KEPT_ROOT_KEY, &k, 0);
+        assert_int_equal(k.pages, keeps);
+        nt_free(&t);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -243,6 +267,7 @@ int main(void)
         cmocka_unit_test(a_long_one_has_several_pages),
         cmocka_unit_test(names_stay_when_none_is_kept),
         cmocka_unit_test(frozen_names_are_kept),
+        cmocka_unit_test(a_removed_source_leaves_listings_only_for_a_kept_cache),
     };
     return cmocka_run_group_tests_name("vfs_kept", tests, NULL, NULL);
 }
