@@ -91,7 +91,7 @@ bool zc_fetch_sibling_has(struct zc_fetch_src *s, const char *path, const char *
 bool fetch_link_sibling(struct fetch_object *o)
 {
     struct zc_fetch_src *s = o->opener.src;
-    if (!zc_fetch_src_links(s) ||
+    if (!zc_fetch_src_links(s) || !zc_siblings_exist(o->fetch->cache) ||
         !fetch_shared_file(s, o->first.path, o->first.version, o->size, &o->offered))
         return false;
     enum zc_linked linked =

@@ -115,8 +115,6 @@ bool sibling_list_add(struct sibling_list *l, const char *name);
 /* Copies the name with this index. Returns false after the last one. */
 bool sibling_list_get(struct siblings *s, const struct sibling_list *l, size_t i,
                       struct sibling_name *out);
-/* Brings siblings.all up to date, and returns its length. */
-size_t siblings_count(struct zc_cache *c);
 
 /* A backing file in any of the caches. */
 struct sibling_file {

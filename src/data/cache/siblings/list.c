@@ -51,7 +51,8 @@ bool sibling_list_get(struct siblings *s, const struct sibling_list *l, size_t i
     return found;
 }
 
-size_t siblings_count(struct zc_cache *c)
+/* Brings siblings.all up to date, and returns its length. */
+static size_t siblings_count(struct zc_cache *c)
 {
     struct siblings *s = &c->siblings;
     struct stat st;
@@ -79,6 +80,11 @@ size_t siblings_count(struct zc_cache *c)
     s->listed_mtime_ns = settled ? mtime_ns : 0;
     pthread_mutex_unlock(&s->lock);
     return all.n;
+}
+
+bool zc_siblings_exist(struct zc_cache *c)
+{
+    return offers_are_usable(c) && siblings_count(c) > 1;
 }
 
 /* The kernel view gives files to other users, but never the cache's directory. */

@@ -76,7 +76,7 @@ void zc_siblings_confirm(struct zc_cache *c, const struct zc_shared_file *f)
 void zc_siblings_rename(struct zc_cache *c, const struct zc_shared_file *from,
                         const struct zc_shared_file *to)
 {
-    if (from->size != to->size || !offers_are_usable(c) || siblings_count(c) < 2)
+    if (from->size != to->size || !zc_siblings_exist(c))
         return;
     for (uint32_t chunk = 0; chunk < cache_nchunks(from->size, c->shift); chunk++) {
         struct offers known;

@@ -24,10 +24,11 @@
 #define PAGE_BYTES 4096
 #define PAGE_OFFERS (PAGE_BYTES / sizeof(struct offer))
 #define FIRST_PAGES ((uint64_t)OFFER_LOCKS) /* so that each page has one lock */
+#define WINDOW_OFFERS 24                    /* the part of its page in which an offer can lie */
 #define BLOCK_PAGES 4096
 #define LEVEL_GROWTH 8
 #define LEVELS_MIN 2
-#define LEVELS_MAX 5  /* 22 million offers in 1.1 GiB; further ones replace others */
+#define LEVELS_MAX 5  /* 21 million offers in 1.1 GiB; further ones replace others */
 #define DISK_SHARE 32 /* the last level takes at most this fraction of the disk */
 #define DIRECTORY_WAIT_NS ZC_NS_PER_S
 #define DIRECTORY_POLL_US 2000
@@ -170,22 +171,23 @@ static off_t offers_search(struct zc_cache *c, struct zc_digest key, struct offe
     off_t place = -1;
     uint64_t first = 1 + BLOCK_PAGES, pages = FIRST_PAGES;
     for (unsigned level = 0; level < c->siblings.levels; level++) {
-        struct offer page[PAGE_OFFERS];
-        off_t at = (off_t)((first + key.lo % pages) * PAGE_BYTES);
-        ssize_t n = pread(c->siblings.table, page, sizeof(page), at);
+        struct offer window[WINDOW_OFFERS];
+        off_t at = (off_t)((first + key.lo % pages) * PAGE_BYTES +
+                           (key.hi >> 16) % (PAGE_OFFERS / WINDOW_OFFERS) * sizeof(window));
+        ssize_t n = pread(c->siblings.table, window, sizeof(window), at);
         if (n < 0)
             return -1;
-        for (size_t step = 0; step < PAGE_OFFERS; step++) {
-            size_t i = ((key.hi >> 16) + step) % PAGE_OFFERS;
-            place = at + (off_t)(i * sizeof(*page));
-            if (i >= (size_t)n / sizeof(*page) || !page[i].check)
+        for (size_t step = 0; step < WINDOW_OFFERS; step++) {
+            size_t i = ((key.hi >> 32) + step) % WINDOW_OFFERS;
+            place = at + (off_t)(i * sizeof(*window));
+            if (i >= (size_t)n / sizeof(*window) || !window[i].check)
                 return place;
-            if ((uint16_t)page[i].check != (uint16_t)key.hi || out->n == OFFERS_MAX ||
-                page[i].check != offer_check(key, page[i]))
+            if ((uint16_t)window[i].check != (uint16_t)key.hi || out->n == OFFERS_MAX ||
+                window[i].check != offer_check(key, window[i]))
                 continue;
             if (places)
                 places[out->n] = place;
-            out->at[out->n++] = page[i];
+            out->at[out->n++] = window[i];
         }
         first += pages;
         pages *= LEVEL_GROWTH;

@@ -48,7 +48,7 @@ bool zc_siblings_offer_chunk(struct zc_cache *c, const struct zc_shared_file *f,
         return false;
     bool frozen = completes && f->links && !c->store->machine && fchmod(o->fd, STORE_FROZEN) == 0 &&
                   fstat(o->fd, &st) == 0;
-    bool has_twin = frozen && twin_find(c, f, true, &t);
+    bool has_twin = frozen && !f->alone && twin_find(c, f, true, &t);
     if (has_twin && !twin_is_older(&t.file.st, &st))
         publish_postdate(o->fd, &t.file.st);
     if (frozen && !has_twin && o->nchunks == 1)

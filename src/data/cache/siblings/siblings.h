@@ -21,6 +21,7 @@ struct zc_shared_file {
     uint64_t principal; /* identifies the credentials on this machine; 63 bits, and not 0 */
     bool transient;     /* the same identity may have had another principal before */
     bool confirmed;     /* the store has let these credentials read this version */
+    bool alone;         /* no sibling was running at the start of its latest request */
     bool links;         /* its backing file may have links in several caches */
 };
 
@@ -41,6 +42,8 @@ void zc_siblings_rename(struct zc_cache *c, const struct zc_shared_file *from,
 void zc_siblings_offer_block(struct zc_cache *c, const struct zc_shared_file *f, uint64_t off,
                              struct zc_digest sum);
 
+/* Returns true if the cache directory has another cache. */
+bool zc_siblings_exist(struct zc_cache *c);
 /* Returns true if another daemon uses the cache directory. Claims and blocks serve only such daemons. */
 bool zc_siblings_are_running(struct zc_cache *c);
 /* Announces the download of a range of blocks, unless a sibling with comparable credentials has claimed

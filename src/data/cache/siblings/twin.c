@@ -47,7 +47,7 @@ bool twin_find(struct zc_cache *c, const struct zc_shared_file *f, bool oldest, 
 {
     struct offers known;
     bool found = false;
-    if (!f->links || c->store->machine || !offers_are_usable(c) || siblings_count(c) < 2)
+    if (!f->links || c->store->machine || !zc_siblings_exist(c))
         return false;
     siblings_offers(c, f, 0, &known);
     for (unsigned i = 0; i < known.n; i++) {
