@@ -61,7 +61,8 @@ def test_new_temporary_keys_need_one_confirmation(machine):
 
 
 # way -> whether zcache knows the role behind the keys
-WAYS = {"imds": True, "web_identity": False, "web_identity_jwt": True, "assume_role": True, "sso": True, "container": False, "process": False}
+WAYS = {"imds": True, "web_identity": False, "web_identity_jwt": True, "assume_role": True,
+        "sso": True, "container": False, "process": False}
 
 
 @pytest.mark.parametrize("way", WAYS)

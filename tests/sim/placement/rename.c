@@ -120,6 +120,13 @@ bool zc_object_is_known(struct zc_fetch *f, struct zc_fetch_src *src, const char
                          zc_objid_of(SIM_SOURCE, path, version, size));
 }
 
+/* Each simulated machine has one mount. */
+bool zc_fetch_sibling_has(struct zc_fetch_src *s, const char *path, const char *version,
+                          uint64_t size, uint64_t off)
+{
+    return false;
+}
+
 uint64_t zc_object_chunk_size(const struct zc_object *o)
 {
     return SIM_FILE_SIZE;

@@ -84,7 +84,7 @@ static size_t siblings_count(struct zc_cache *c)
 
 bool zc_siblings_exist(struct zc_cache *c)
 {
-    return offers_are_usable(c) && siblings_count(c) > 1;
+    return c->siblings.table >= 0 && !zc_cache_is_bypassed(c) && siblings_count(c) > 1;
 }
 
 /* The kernel view gives files to other users, but never the cache's directory. */
