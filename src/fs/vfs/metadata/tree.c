@@ -285,10 +285,12 @@ static bool tree_leave(struct vfs_dir *d, int err)
     }
     bool asked = !zc_list_empty(&d->waiters);
     vfs_dir_clear_seen(d);
-    if (asked) /* the caller lists d by itself; a claimed sibling has no such time yet */
+    if (asked) { /* the caller lists d by itself, so the listing begins only now */
         d->list_asked_ns = zc_now_ns();
-    else
+        d->list_log_position = vfs_changes_now(d);
+    } else {
         vfs_list_finish(d);
+    }
     pthread_mutex_unlock(&d->lock);
     if (!asked)
         vfs_list_next(d->src->v, d);
