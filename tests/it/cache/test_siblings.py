@@ -42,6 +42,7 @@ SUCCESSORS = {
     "smaller cache": ([], [], {"size": "1MiB"}, False),
     "no deduplication": (["--no-dedup"], ["--no-dedup"], {}, False),
     "writable": (["--writable"], ["--writable"], {"keep": False}, False),
+    "writable and named": (["--writable"], ["--writable", "--cache-name", "trial"], {}, False),
     "equal scope": (["--cache-scope", "a"], ["--cache-scope", "a"], {}, False),
     "other scope": (["--cache-scope", "a"], ["--cache-scope", "b"], {}, True),
     "only one scope": (["--cache-scope", "a"], [], {}, True),
@@ -66,6 +67,17 @@ def test_successive_writable_jobs_keep_one_copy(machine, passthrough):
     downloads = [machine.job(["data"], "--writable", "--passthrough", passthrough, point=point) for point in points * 2]
     assert downloads == [DATA] + [0] * 5
     assert stored_bytes(machine.cache) == DATA
+
+
+def test_a_writable_job_leaves_the_files_that_it_has_evicted_to_the_earlier_cache(machine):
+    point, _ = machine.zc.place()
+    machine.job(["data"], "--writable", point=point)
+    m = machine.mount(["data"], "--writable")
+    machine.read(m)
+    settle([m])
+    machine.zc.ok("free", m.join("data"))
+    m.umount()
+    assert machine.job(["data"], "--writable", point=point) == 0
 
 
 @pytest.mark.parametrize("prefixes", [("data", "data/val"), ("data/val", "data")], ids=["narrower", "wider"])

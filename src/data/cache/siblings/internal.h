@@ -52,6 +52,9 @@ struct siblings {
     struct sibling_list all; /* including this cache */
     int64_t listed_mtime_ns; /* of the cache directory; 0 if a change might not alter it */
     _Atomic size_t last_hit;
+    bool named;
+    struct zc_objid *copies; /* see siblings_note_copy */
+    size_t n_copies, copies_cap;
     struct sibling_list yielding;     /* the idle caches that give way */
     _Atomic int64_t yielding_ns;      /* when that list was made */
     _Atomic int64_t release_until_ns; /* see siblings_release */
@@ -111,6 +114,10 @@ uint64_t offer_fingerprint(const struct zc_cache *c, const struct stat *st);
 
 void siblings_init(struct siblings *s, const struct zc_cache_config *cfg);
 void siblings_free(struct siblings *s);
+static inline bool sibling_is_named(const char *identity)
+{
+    return strncmp(identity, ZC_CACHE_NAMED, strlen(ZC_CACHE_NAMED)) == 0;
+}
 bool sibling_list_add(struct sibling_list *l, const char *name);
 /* Copies the name with this index. Returns false after the last one. */
 bool sibling_list_get(struct siblings *s, const struct sibling_list *l, size_t i,
@@ -171,8 +178,11 @@ bool twin_is_older(const struct stat *a, const struct stat *b);
  * download's source, or NULL. Returns false if it has deleted nothing. Called with the lock held; drops it
  * temporarily. */
 bool siblings_make_space(struct zc_cache *c, enum space_need need, const char *source);
-/* Deletes the idle caches' separate copies of a file, which this cache has and is going to keep. */
-void siblings_replace_copies(struct zc_cache *c, struct zc_objid id);
+/* Notes that the object may be a separate copy of a sibling's file. */
+void siblings_note_copy(struct zc_cache *c, struct zc_objid id);
+/* Deletes the idle caches' files of which this closing cache keeps a copy, so that successive jobs leave
+ * one. A named cache replaces none, because its user may remove it by itself. */
+void siblings_replace_copies(struct zc_cache *c);
 /* While written or requested data lacks space, deletes the idle caches' links to a file that is being evicted.
  * Returns their number. */
 nlink_t siblings_release(struct zc_cache *c, struct zc_objid id);

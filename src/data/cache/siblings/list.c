@@ -15,6 +15,7 @@ void siblings_init(struct siblings *s, const struct zc_cache_config *cfg)
 {
     s->table = -1;
     s->has_pins = cfg->has_pins;
+    s->named = sibling_is_named(cfg->identity);
     pthread_mutex_init(&s->lock, NULL);
     for (size_t i = 0; i < OFFER_LOCKS; i++)
         pthread_mutex_init(&s->put_locks[i], NULL);
@@ -24,6 +25,7 @@ void siblings_free(struct siblings *s)
 {
     if (s->table >= 0)
         close(s->table);
+    free(s->copies);
     free(s->holdings);
     free(s->all.at);
     free(s->yielding.at);

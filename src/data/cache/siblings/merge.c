@@ -119,22 +119,10 @@ static int merge_try(struct zc_cache *c, const struct zc_shared_file *f)
     return merge_replace(c, f->id, &t, fd);
 }
 
-/* Without links, each successive job would leave another copy. So a kept cache replaces those of idle
- * ones, unless it is so full that it may soon evict its own. */
-static void merge_without_link(struct zc_cache *c, struct zc_objid id)
-{
-    if (c->keep && !c->handed_over && !zc_cache_under_pressure(c) && zc_cache_has(c, id))
-        siblings_replace_copies(c, id);
-}
-
 static void merge_run(struct zc_job *job, bool ending)
 {
     struct merge *m = zc_container_of(job, struct merge, job);
-    int r = -ENOENT;
-    if (!m->file.links && offers_are_usable(m->c))
-        merge_without_link(m->c, m->file.id);
-    else if (!ending && offers_are_usable(m->c))
-        r = merge_try(m->c, &m->file);
+    int r = ending || !offers_are_usable(m->c) ? -ENOENT : merge_try(m->c, &m->file);
     if (r == 0)
         zc_siblings_offer(m->c, &m->file);
     m->pause_ns = ZC_MIN(2 * m->pause_ns, MERGE_PAUSE_MAX_NS);
@@ -144,7 +132,9 @@ static void merge_run(struct zc_job *job, bool ending)
 
 void zc_siblings_merge(struct zc_cache *c, const struct zc_shared_file *f)
 {
-    struct merge *m = malloc(sizeof(*m));
+    if (!f->links)
+        siblings_note_copy(c, f->id);
+    struct merge *m = f->links ? malloc(sizeof(*m)) : NULL;
     if (!m)
         return;
     *m = (struct merge){{.run = merge_run}, c, *f, MERGE_PAUSE_NS};

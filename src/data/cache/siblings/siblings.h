@@ -87,7 +87,7 @@ enum zc_linked { ZC_LINKED_NO, ZC_LINKED_UNVERIFIED, ZC_LINKED_YES };
 enum zc_linked zc_siblings_link(struct zc_cache *c, const struct zc_shared_file *f,
                                 const char *source, const char *path);
 /* In the background, verifies a complete object if necessary, and replaces its backing file with a link
- * if a sibling has an older copy. Without `links`, a kept cache deletes the copies of idle ones instead. */
+ * if a sibling has an older copy. Without `links`, a kept cache replaces the copies of idle ones when it closes. */
 void zc_siblings_merge(struct zc_cache *c, const struct zc_shared_file *f);
 
 #endif

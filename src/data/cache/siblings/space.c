@@ -8,6 +8,7 @@
  */
 #include "data/cache/cache_priv.h"
 
+#include "base/buf.h"
 #include "data/cache/instance.h"
 #include "data/cache/lock_file.h"
 #include "data/cache/summary.h"
@@ -53,8 +54,7 @@ static bool space_has_source(const struct sibling *k, const char *source)
 static void space_add_cache(struct zc_cache *c, const struct sibling *k, void *user)
 {
     struct shedding *s = user;
-    if (k->marker->keep &&
-        strncmp(k->marker->identity, ZC_CACHE_NAMED, strlen(ZC_CACHE_NAMED)) != 0 &&
+    if (k->marker->keep && !sibling_is_named(k->marker->identity) &&
         (s->need == NEED_WRITTEN || space_is_abandoned(c, k) || space_has_source(k, s->source)) &&
         sibling_is_idle(k->lock) && !c->siblings.has_pins(k->dir) &&
         !space_has_staged_files(c, k->name))
@@ -203,7 +203,24 @@ nlink_t siblings_release(struct zc_cache *c, struct zc_objid id)
     return zc_now_ns() < c->siblings.release_until_ns ? space_delete_object(c, id, true) : 0;
 }
 
-void siblings_replace_copies(struct zc_cache *c, struct zc_objid id)
+void siblings_note_copy(struct zc_cache *c, struct zc_objid id)
 {
-    space_delete_object(c, id, false);
+    struct siblings *s = &c->siblings;
+    if (!c->keep || s->named)
+        return;
+    pthread_mutex_lock(&s->lock);
+    if (s->n_copies < c->max_objects && zc_grow(s->copies, s->copies_cap, s->n_copies + 1))
+        s->copies[s->n_copies++] = id;
+    pthread_mutex_unlock(&s->lock);
+}
+
+void siblings_replace_copies(struct zc_cache *c)
+{
+    struct siblings *s = &c->siblings;
+    for (size_t i = 0; i < s->n_copies && !c->handed_over && offers_are_usable(c); i++) {
+        uint32_t slot = table_find(&c->table, s->copies[i]);
+        uint32_t flags = slot == SLOT_NONE ? 0 : table_slot(&c->table, slot)->flags;
+        if ((flags & (SLOT_COMPLETE | SLOT_UNVERIFIED)) == SLOT_COMPLETE)
+            space_delete_object(c, s->copies[i], false);
+    }
 }
