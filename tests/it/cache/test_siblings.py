@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from support.cache_index import wait_for_index
 from support.data import make_bytes
 from support.held_responses import HeldResponse
 from support.idle_clock import let_timers_run, no_timer_of
@@ -322,7 +321,6 @@ def test_the_commands_count_shared_files_once(machine):
     m = machine.mount(["data", "other"])
     machine.read(m)
     machine.read(m, "other")
-    wait_for_index(m)
     m.umount()
     newer, older = machine.caches()
     table = Path(newer["path"], "offers").stat().st_blocks * 512

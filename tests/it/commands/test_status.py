@@ -277,6 +277,7 @@ def test_since_counts_only_the_cost_after_the_saved_status(zc, tmp_path):
 def test_since_is_incomplete_after_a_restart_or_a_source_removal(zc, tmp_path):
     (tmp_path / "data").mkdir()
     write(tmp_path / "data/f", b"12345")
+    write(tmp_path / "other", b"67890")
     source = f"file://{tmp_path}/data"
     m = zc.mount([f"/a={source}"])
     m.read("a/f")
@@ -288,7 +289,7 @@ def test_since_is_incomplete_after_a_restart_or_a_source_removal(zc, tmp_path):
         return json.loads(result.stdout)
 
     zc.ok("source", "add", m, f"/b=file://{tmp_path}")
-    m.read("b/data/f")
+    m.read("b/other")
     assert status(zc, "--since", mark, m)["backend"]["bytes"] == 5
     zc.ok("source", "remove", "--force", m, "/a")
     job = incomplete()

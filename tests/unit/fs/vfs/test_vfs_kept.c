@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Listings that outlive the mount: their bytes, and what is made of them. */
+#include "data/cache/cache_priv.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 #include "hexbytes.h"
 #include "namestest.h"
@@ -244,7 +245,7 @@ static void a_removed_source_leaves_listings_only_for_a_kept_cache(void **state)
         cfg.frozen = true;
         cfg.at = "job";
         nt_new(&t, cfg);
-        t.w.v->cfg.keep_listings = keeps;
+        t.w.cache->keep = keeps; /* by an earlier mount, because this one lacks --keep-cache */
         nt_put(&t.shop, "x", "1");
         struct zc_node node;
         char names[64];
