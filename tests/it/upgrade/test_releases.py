@@ -138,16 +138,26 @@ def test_a_mixed_cluster_returns_the_right_bytes_of_each_version(zc, release, st
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_relayed_changes_are_visible_at_once_beside_a_released_node(zc, release, store):
+@pytest.mark.parametrize("relay", [1, 4], ids=["released-relay", "new-relay"])
+def test_relayed_changes_are_visible_at_once_beside_a_released_node(zc, release, store, relay):
+    """The node with the lowest ID relays. IDs are random, so the test restarts its relay with the lowest one."""
     source, env, _, _ = store
-    nodes = [Nodes(release if i == 1 else zc).start(i, source, "--writable", env=env) for i in range(1, 11)]
+
+    def start(i, **kw):
+        return Nodes(release if i == 1 else zc).start(i, source, "--writable", env=env, **kw)
+
+    point, cache = zc.place()
+    assert start(1, point=point, cache=cache).umount().returncode == 0
+    (id_file,) = Path(cache).glob("*.node")
+    id_file.write_text(f"{1:032x}\n", encoding="ascii")
+    nodes = [start(i, point=point, cache=cache) if i == relay else start(i) for i in range(1, 11)]
     Nodes.meet(*nodes)
     for step, writer in enumerate([nodes[1], nodes[0], nodes[2]]):
         with open(writer.join(f"d/step-{step}"), "wb") as f:
             f.write(make_bytes(100, step))
         stale = [i for i, node in enumerate(nodes) if f"step-{step}" not in os.listdir(node.join("d"))]
         assert not stale, f"step {step}: {zc.log_tail()}"
-    assert any(node.status()["cluster"]["peer"]["notices_relayed"] for node in nodes[1:])
+    assert nodes[relay - 1].status()["cluster"]["peer"]["notices_relayed"]
 
 
 def test_a_refresh_reaches_a_released_node(zc, release, store):
