@@ -162,6 +162,7 @@ static void request(struct world *w, struct file *f, bool prefetch)
     f->prefetch = prefetch;
     w->prefetches += prefetch;
     fetch_throttle_begin(&w->throttle, &f->download, prefetch, (uint64_t)f->size, now_ns(w));
+    f->download.origin = f->on_peer ? THROTTLE_PEER : THROTTLE_STORE;
     if (f->on_peer)
         schedule(w, w->now_ms + PEER_MS, prefetch ? YIELD : SEND, f);
     else
@@ -170,9 +171,10 @@ static void request(struct world *w, struct file *f, bool prefetch)
 
 static void prefetch(struct world *w)
 {
+    int64_t idle_wait_ns = (int64_t)(w->job.latency_ms / 4 * ZC_NS_PER_MS); /* of a lucky HEAD */
     while (w->policy != DIRECT && w->taken < w->queued && w->prefetches < PARALLEL &&
            w->read < w->job.files &&
-           (w->policy == UNLIMITED || fetch_throttle_admits(&w->throttle))) {
+           (w->policy == UNLIMITED || fetch_throttle_admits(&w->throttle, idle_wait_ns))) {
         struct file *f = &w->files[w->queue[w->taken++]];
         if (!f->requested)
             request(w, f, true);

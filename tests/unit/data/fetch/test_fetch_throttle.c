@@ -39,6 +39,11 @@ static double model_scatter(uint64_t *random)
     return 0.25 + 2.25 * uniform * uniform;
 }
 
+static int64_t idle_wait_ns(const struct path *path)
+{
+    return (int64_t)(path->latency_ms * 0.25e6);
+}
+
 static void model_start(struct model *m, const struct path *path, bool prefetch)
 {
     struct download *d = m->slots;
@@ -81,7 +86,7 @@ static void model_run(struct model *m, const struct path *path, unsigned seconds
         while (m->in_flight[0] < path->readers)
             model_start(m, path, false);
         while (prefetches && m->started >= 2 * path->readers && m->in_flight[1] < PREFETCH_MAX &&
-               fetch_throttle_admits(&m->throttle))
+               fetch_throttle_admits(&m->throttle, idle_wait_ns(path)))
             model_start(m, path, true);
         m->now_ns += STEP_NS;
         model_transfer(m, path);
@@ -91,7 +96,8 @@ static void model_run(struct model *m, const struct path *path, unsigned seconds
 /* Returns true if the throttle admits as many prefetches as the engine has slots. */
 static bool fills_its_slots(struct model *m, const struct path *path)
 {
-    while (m->in_flight[1] < PREFETCH_MAX && fetch_throttle_admits(&m->throttle))
+    while (m->in_flight[1] < PREFETCH_MAX &&
+           fetch_throttle_admits(&m->throttle, idle_wait_ns(path)))
         model_start(m, path, true);
     return m->in_flight[1] == PREFETCH_MAX;
 }
@@ -173,10 +179,75 @@ static void a_pause_ends_when_the_readers_stop(void **state)
     fetch_throttle_free(&m.throttle);
 }
 
+/* Completes downloads of one reader. */
+static void reads(struct fetch_throttle *t, int64_t *now_ns, enum throttle_origin origin,
+                  double wait_ms, double body_ms, uint64_t bytes)
+{
+    for (unsigned i = 0; i < 64; i++) {
+        struct throttle_download d;
+        fetch_throttle_begin(t, &d, false, bytes, *now_ns);
+        d.origin = origin;
+        fetch_throttle_arrived(t, &d, 1, *now_ns += (int64_t)(wait_ms * 1e6));
+        fetch_throttle_arrived(t, &d, bytes - 1, *now_ns += (int64_t)(body_ms * 1e6));
+    }
+}
+
+/* Returns how many prefetches the throttle lets start, and leaves them in flight. */
+static unsigned starts(struct fetch_throttle *t, int64_t now_ns, double idle_ms)
+{
+    struct throttle_download d;
+    unsigned n = 0;
+    for (; n < PREFETCH_MAX && fetch_throttle_admits(t, (int64_t)(idle_ms * 1e6)); n++)
+        fetch_throttle_begin(t, &d, true, FILE_BYTES, now_ns);
+    return n;
+}
+
+static void a_link_that_others_fill_gets_little_prefetch(void **state)
+{
+    static const struct {
+        const char *name;
+        double idle_ms, wait_ms, body_ms;
+        uint64_t kib;
+        bool saturated;
+    } cases[] = {
+        {"photographs on a shared link", 1, 90, 300, 100, true},
+        {"shards behind a deep queue", 1, 250, 1200, 4096, true},
+        {"slow start to another continent", 150, 160, 600, 1024, false},
+        {"a cloud store's slow first bytes", 8, 100, 50, 4096, false},
+        {"long requests to that store", 8, 100, 800, 65536, false},
+        {"a store on hard disks", 2, 20, 60, 4096, false},
+        {"busy processors", 0.2, 10, 20, 32, false},
+        {"no response of an idle store", 0, 90, 300, 100, false},
+    };
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        struct fetch_throttle t;
+        int64_t now_ns = ZC_NS_PER_S;
+        fetch_throttle_init(&t);
+        reads(&t, &now_ns, THROTTLE_STORE, cases[i].wait_ms, cases[i].body_ms, cases[i].kib * 1024);
+        if ((starts(&t, now_ns, cases[i].idle_ms) <= 2) != cases[i].saturated)
+            fail_msg("%s", cases[i].name);
+        fetch_throttle_free(&t);
+    }
+}
+
+static void hits_on_peers_do_not_make_the_store_look_slow(void **state)
+{
+    struct fetch_throttle t;
+    int64_t now_ns = ZC_NS_PER_S;
+    fetch_throttle_init(&t);
+    reads(&t, &now_ns, THROTTLE_STORE, 100, 1, FILE_BYTES);
+    for (unsigned i = 0; i < 4; i++)
+        reads(&t, &now_ns, THROTTLE_PEER, 1, 1, FILE_BYTES);
+    assert_int_equal(starts(&t, now_ns, 100), PREFETCH_MAX);
+    fetch_throttle_free(&t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(prefetch_gets_the_spare_bandwidth),
+        cmocka_unit_test(a_link_that_others_fill_gets_little_prefetch),
+        cmocka_unit_test(hits_on_peers_do_not_make_the_store_look_slow),
         cmocka_unit_test(a_pause_ends_when_the_readers_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
