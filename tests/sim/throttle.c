@@ -174,7 +174,8 @@ static void prefetch(struct world *w)
     int64_t idle_wait_ns = (int64_t)(w->job.latency_ms / 4 * ZC_NS_PER_MS); /* of a lucky HEAD */
     while (w->policy != DIRECT && w->taken < w->queued && w->prefetches < PARALLEL &&
            w->read < w->job.files &&
-           (w->policy == UNLIMITED || fetch_throttle_admits(&w->throttle, idle_wait_ns))) {
+           (w->policy == UNLIMITED ||
+            fetch_throttle_admits(&w->throttle, idle_wait_ns))) {
         struct file *f = &w->files[w->queue[w->taken++]];
         if (!f->requested)
             request(w, f, true);
@@ -390,6 +391,8 @@ static const struct job jobs[] = {
     {"a full link, busy processors", 4, 100, 30, 6, 1.25, .ranks = 4, .stall_ms = 20},
     {"a full link, hiccups", 4, 100, 30, 6, 1.25, .ranks = 4, .hiccup_ms = 2000},
     {"a full link, stragglers", 4, 100, 30, 6, 1.25, .ranks = 4, .stragglers = 0.02},
+    {"a saturated link, long steps", 8, 100, 30, 11, 1.15, .files = 1280, .buffer_ms = 100,
+     .step_ms = 1500},
     {"a full link, short steps", 4, 100, 10, 16, 1.25, .ranks = 4, .step_ms = 100},
 };
 

@@ -224,7 +224,7 @@ static void a_link_that_others_fill_gets_little_prefetch(void **state)
         int64_t now_ns = ZC_NS_PER_S;
         fetch_throttle_init(&t);
         reads(&t, &now_ns, THROTTLE_STORE, cases[i].wait_ms, cases[i].body_ms, cases[i].kib * 1024);
-        if ((starts(&t, now_ns, cases[i].idle_ms) <= 2) != cases[i].saturated)
+        if ((starts(&t, now_ns, cases[i].idle_ms) == 1) != cases[i].saturated)
             fail_msg("%s", cases[i].name);
         fetch_throttle_free(&t);
     }
