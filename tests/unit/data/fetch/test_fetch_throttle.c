@@ -212,6 +212,7 @@ static void a_link_that_others_fill_gets_little_prefetch(void **state)
     } cases[] = {
         {"photographs on a shared link", 1, 90, 300, 100, true},
         {"shards behind a deep queue", 1, 250, 1200, 4096, true},
+        {"photographs behind a queue of seconds", 1, 2000, 1000, 100, true},
         {"slow start to another continent", 150, 160, 600, 1024, false},
         {"a cloud store's slow first bytes", 8, 100, 50, 4096, false},
         {"long requests to that store", 8, 100, 800, 65536, false},
