@@ -11,19 +11,31 @@
 #define SUMMARY_SOURCES_MAX 256 /* older ones are dropped */
 #define SUMMARY_STEP 8          /* the size is written again after a change by this fraction */
 
-json_t *summary_read(int dir, uint64_t *used)
+static json_t *summary_load(int dir)
 {
     zc_autoclose int fd = openat(dir, SUMMARY_FILE, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    json_auto_t *summary = fd < 0 ? NULL : json_loadfd(fd, 0, NULL);
+    return fd < 0 ? NULL : json_loadfd(fd, 0, NULL);
+}
+
+bool summary_lacked_space(int dir)
+{
+    json_auto_t *summary = summary_load(dir);
+    return json_is_true(json_object_get(summary, "lacked_space"));
+}
+
+json_t *summary_read(int dir, uint64_t *used)
+{
+    json_auto_t *summary = summary_load(dir);
     json_t *sources = json_object_get(summary, "sources");
     *used = zc_json_count(summary, "used");
     return json_is_array(sources) ? json_incref(sources) : json_array();
 }
 
-void summary_write(int dir, json_t *sources, uint64_t used)
+void summary_write(int dir, json_t *sources, uint64_t used, bool lacked_space)
 {
     zc_autofree char *text =
-        zc_json_line(json_pack("{s:O s:I}", "sources", sources, "used", (json_int_t)used));
+        zc_json_line(json_pack("{s:O s:I s:b}", "sources", sources, "used", (json_int_t)used,
+                               "lacked_space", lacked_space));
     if (text)
         zc_replace(&(struct zc_replacement){dir, SUMMARY_FILE}, text, strlen(text));
 }
@@ -61,13 +73,14 @@ static void summary_save(struct zc_cache *c, const char *source, bool closing)
         return;
     pthread_mutex_lock(&c->lock);
     uint64_t used = c->used;
+    bool lacked_space = c->siblings.lacked_space;
     pthread_mutex_unlock(&c->lock);
     pthread_mutex_lock(&c->summary_lock);
     uint64_t change = ZC_MAX(used, c->summary_used) - ZC_MIN(used, c->summary_used);
-    bool due = c->keep && change > (closing ? 0 : used / SUMMARY_STEP);
+    bool due = c->keep && (closing ? change || lacked_space : change > used / SUMMARY_STEP);
     json_auto_t *sources = due || source ? summary_read(c->store->dirfd, &recorded) : NULL;
     if (sources && ((source && summary_add_source(sources, source, strlen(source))) || due)) {
-        summary_write(c->store->dirfd, sources, used);
+        summary_write(c->store->dirfd, sources, used, lacked_space);
         c->summary_used = used;
     }
     pthread_mutex_unlock(&c->summary_lock);

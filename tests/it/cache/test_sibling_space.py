@@ -175,6 +175,12 @@ def test_other_data_of_the_same_source_displaces_an_idle_cache(disk, how):
         assert disk.epoch(m, "all/second") == 0
 
 
+def test_repeated_jobs_of_one_epoch_displace_an_idle_cache_of_the_same_source(disk):
+    disk.job("all/first")
+    shares = [disk.job("all/second") for _ in range(5)]
+    assert shares[-1] <= 0.25, shares
+
+
 def test_a_series_of_saves_leaves_an_idle_cache_alone(disk):
     point, _ = disk.machine.zc.place()
     disk.job("set", point=point)

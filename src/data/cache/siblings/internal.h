@@ -27,7 +27,7 @@ struct sibling_list {
     size_t n, cap;
 };
 
-/* What needs space from idle caches. Downloads take it only from caches that are abandoned, or that have
+/* The reasons to take space from idle caches. Downloads take it only from caches that are abandoned, or that have
  * had their source and so might have been this cache. */
 enum space_need {
     NEED_WRITTEN,   /* or the disk's reserve */
@@ -62,7 +62,9 @@ struct siblings {
     /* Protected by the cache's lock: */
     /* The size of the largest kept sibling with a common source, less what this cache has or has shed. */
     uint64_t expected;
-    bool shedding; /* a thread is deleting files, and owns next_directory */
+    bool lacked_space;     /* the disk has had no space for a download */
+    bool follows_shortage; /* the same holds for a kept sibling with a common source */
+    bool shedding;         /* a thread is deleting files, and owns next_directory */
     unsigned next_directory;
     uint64_t shed_bytes;                /* that idle caches have given up for downloads */
     int64_t shed_after_ns[SPACE_NEEDS]; /* the next attempt */

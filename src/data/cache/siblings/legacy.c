@@ -110,7 +110,7 @@ static void legacy_offer_locked(struct zc_cache *c, const struct sibling *k, con
         return;
     }
     if (legacy_offer_index(&l, k->dir, index))
-        summary_write(k->dir, sources, l.used);
+        summary_write(k->dir, sources, l.used, false);
     index_seal_as_of(index, index_sealed_ns(index));
     index_close(index, true, found == INDEX_TRUSTED);
 }

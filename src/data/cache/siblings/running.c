@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What only siblings that run at the same time exchange: claims, and the blocks of incomplete chunks. */
+/* The exchange between siblings that run at the same time: claims, and the blocks of incomplete chunks. */
 #include "data/cache/cache_priv.h"
 
 #include <fcntl.h>

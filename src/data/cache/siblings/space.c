@@ -122,17 +122,26 @@ static void space_shed(struct zc_cache *c, struct shedding *s)
         space_remove_emptied(c, s);
 }
 
+/* Returns the bytes that downloads may take from idle caches. A job that uses the data of one that
+ * lacked space is probably downloading the rest again, which only that earlier job could count. */
+static uint64_t space_earned(const struct zc_cache *c)
+{
+    return c->stats.redownloaded_bytes +
+           (c->siblings.follows_shortage ? c->stats.sibling_bytes : 0);
+}
+
 static bool space_may_shed(const struct zc_cache *c, enum space_need need)
 {
     const struct siblings *s = &c->siblings;
     return offers_are_usable(c) && c->tidied && zc_now_ns() >= s->shed_after_ns[need] &&
-           (need != NEED_REPEATED || s->shed_bytes < c->stats.redownloaded_bytes);
+           (need != NEED_REPEATED || s->shed_bytes < space_earned(c));
 }
 
 bool siblings_make_space(struct zc_cache *c, enum space_need need, const char *source)
 {
     zc_assert_locked(&c->lock);
     struct siblings *s = &c->siblings;
+    s->lacked_space |= need == NEED_REPEATED;
     if (need != NEED_REPEATED)
         s->release_until_ns = zc_now_ns() + RETRY_NS;
     if (!space_may_shed(c, need) || (s->shedding && need == NEED_REPEATED))

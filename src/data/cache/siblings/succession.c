@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a cache takes from the kept caches of earlier jobs with a common source, whose data it is likely to
+ * The inheritance of a cache from the kept caches of earlier jobs with a common source, whose data it is likely to
  * link.
  *
  * A cluster divides the data by its nodes' IDs and cache sizes. With the same ID and size as in the last
@@ -52,6 +52,7 @@ static void succession_consider(struct zc_cache *c, const struct sibling *k, voi
         !succession_has_common_source(sources, s->cfg))
         return;
     c->siblings.expected = ZC_MAX(c->siblings.expected, used - ZC_MIN(used, c->used));
+    c->siblings.follows_shortage |= summary_lacked_space(k->dir);
     if (!s->cfg->clustered || fstat(k->lock, &st) < 0 ||
         faccessat(c->store->parent, succession_node_file(k->name, "", node), F_OK, 0) < 0 ||
         !(k->marker->ending || sibling_is_idle(k->lock)))
