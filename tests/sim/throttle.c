@@ -174,8 +174,7 @@ static void prefetch(struct world *w)
     int64_t idle_wait_ns = (int64_t)(w->job.latency_ms / 4 * ZC_NS_PER_MS); /* of a lucky HEAD */
     while (w->policy != DIRECT && w->taken < w->queued && w->prefetches < PARALLEL &&
            w->read < w->job.files &&
-           (w->policy == UNLIMITED ||
-            fetch_throttle_admits(&w->throttle, idle_wait_ns))) {
+           (w->policy == UNLIMITED || fetch_throttle_admits(&w->throttle, idle_wait_ns))) {
         struct file *f = &w->files[w->queue[w->taken++]];
         if (!f->requested)
             request(w, f, true);

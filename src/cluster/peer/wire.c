@@ -54,6 +54,8 @@ static const struct param {
     {"pull", PARAM_FLAG, FIELD(pull)},
     {"doubt", PARAM_FLAG, FIELD(doubt)},
     {"yield", PARAM_FLAG, FIELD(yields)},
+    {"keep", PARAM_FLAG, FIELD(keep)},
+    {"fits", PARAM_FLAG, FIELD(fits)},
     {"reach", PARAM_REACH},
     {"prio", PARAM_PRIO},
     {"node", PARAM_NODE},

@@ -121,6 +121,32 @@ int zc_object_request(struct zc_object *via, uint64_t off, uint64_t len, bool ex
     return 0; /* a failure of fetch_start has reached the waiter by done() */
 }
 
+static bool object_reserve_small(struct fetch_object *o)
+{
+    if (fetch_prepare_chunks(o, 0, o->size) < 0)
+        return false;
+    pthread_mutex_lock(&o->setup);
+    bool reserved = fetch_reserve(o, 0, fetch_full_mask(o, 0), false);
+    pthread_mutex_unlock(&o->setup);
+    return reserved;
+}
+
+bool zc_object_begin_prefetch(struct zc_object *o)
+{
+    struct fetch_object *shared = o->shared;
+    if (!shared->cobj || fetch_disk_is_slow(shared->fetch))
+        return false;
+    shared->prefetched = true;
+    zc_cobj_set_prefetched(shared->fetch->cache, shared->cobj);
+    /* Without space, the download would go to memory, and be dropped before its reader comes. A
+     * prefetch for the cluster may never need the space. */
+    if (shared->nchunks == 1 && !shared->cluster_prefetch && !fetch_object_complete(shared) &&
+        !object_reserve_small(shared))
+        return false;
+    zc_stat_count(&o->src->stats.early_bytes, shared->size);
+    return true;
+}
+
 void zc_object_prefetch(struct zc_object *via, uint64_t off, uint64_t len, enum zc_prio prio)
 {
     fetch_prefetch(via, off, len, prio, 0);

@@ -96,6 +96,62 @@ def test_a_shuffled_epoch_misses_a_fifth_at_most(site, nodes, readers, folder, o
     assert costs.misses <= 0.2 and costs.store <= 1.01 and costs.between <= 1.05, costs
 
 
+def free(site, mounts, directory):
+    site.zc.ok("free", *["--cluster"] * (len(mounts) > 1), mounts[0].join(directory))
+
+
+def freed(site, mounts, keys):
+    site.run(mounts, divide(keys, len(mounts)), workers=32)
+    free(site, mounts, "data")
+
+
+def evicted(site, mounts, keys):
+    """Each node has opened each file, as after many epochs."""
+    site.run(mounts, [divide(keys, 1)[0]] * len(mounts), workers=128)
+    others = [key for key in site.store.objects if key.startswith("other/")]
+    let_timers_run(2)
+    for _ in range(3):
+        site.run(mounts, divide(others, len(mounts)), workers=32)
+    free(site, mounts, "other")
+
+
+def other_jobs(site, mounts, keys):
+    """Short jobs fill the caches with other data sets of the bucket, and abandon them."""
+    for job in range(3):
+        site.run(mounts, divide([key for key in site.store.objects if key.startswith(f"job{job}/")], len(mounts)))
+        let_timers_run(4)
+
+
+@pytest.mark.parametrize(("nodes", "history"), [(1, freed), (4, freed), (4, evicted), (1, other_jobs), (4, other_jobs)])
+def test_a_shuffled_epoch_misses_a_fifth_at_most_after_any_history(site, nodes, history):
+    keys = fill(site, data_set(640, 640))
+    fill(site, data_set(36 * nodes, 1000, 256 << 10, "other"))
+    for job in range(20):
+        fill(site, data_set(12 * nodes if job < 3 else 1, 1000, 256 << 10, f"job{job}"))
+    mounts = site.start(nodes, "--cache-size", "8MiB", "--abandon-after", "1")
+    history(site, mounts, keys)
+    site.store.requests.clear()
+    costs = site.run(mounts, divide(keys[::-1], nodes))
+    still_cached = max(1 - costs.store, 0)  # these files count as misses, because nothing requests them
+    assert 0.5 < costs.store <= 1.01 and costs.misses - still_cached <= 0.2 * costs.store, costs
+
+
+@pytest.mark.parametrize("options", [[], ["--no-share"]], ids=["sharing", "no-share"])
+def test_the_workers_of_a_lone_reader_in_listing_order_are_prefetched(site, options):
+    keys, batch = fill(site, data_set(1280, 1280)), 16
+    order = [keys[at + worker * batch + i] for at in range(0, len(keys), WORKERS * batch)
+             for i in range(batch) for worker in range(WORKERS)]
+    site.start(3)
+    costs = site.run(site.start(1, *options), [order])
+    assert costs.misses <= 0.05 and costs.store <= 1.01, costs
+
+
+def test_readers_without_a_share_get_only_their_files_from_warm_nodes(site):
+    keys = fill(site, data_set(640, 320))
+    site.zc.ok("warm", "--cluster", site.start(2)[0].path)
+    assert site.run(site.start(2, "--no-share"), divide(keys, 2)).between <= 1.05
+
+
 def test_prefetch_replaces_the_last_jobs_data(site):
     old, keys = fill(site, data_set(640, 640, 256 << 10, "old")), fill(site, data_set(1280, 320))
     mounts = site.start(4, "--cache-size", "32MiB", "--abandon-after", "1")
@@ -131,7 +187,7 @@ def test_readers_without_a_share_prefetch_into_the_cache_nodes(site):
     keys = fill(site, data_set(1600, 400))
     site.start(2)
     costs = site.run(site.start(5, "--no-share"), divide(keys, 5))
-    assert costs.misses <= 0.2 and costs.store <= 1.01, costs
+    assert costs.misses <= 0.2 and costs.store <= 1.01 and costs.between <= 1.05, costs
 
 
 @pytest.mark.parametrize("folder", [20, 3600])

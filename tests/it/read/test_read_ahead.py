@@ -2,6 +2,7 @@
 """Tests of read-ahead and directory prefetch through a mount. They count requests and bytes; the unit test
 fetch_read_ahead measures time."""
 
+import contextlib
 import os
 import random
 import select
@@ -65,6 +66,47 @@ def test_heads_of_many_files_cost_little(zc, tmp_path):
         wait_for(lambda: m.status()["sources"][0]["fetch"]["open"] == 0)
     assert m.status()["backend"]["bytes"] <= 10 * head * len(names)
     assert prefetched(m) == 0
+
+
+@pytest.mark.parametrize("reads", [[(0, 100)], [(0, 32 * KIB), (24 * MIB - 32 * KIB, 32 * KIB), (0, 128 * KIB)]],
+                         ids=["header", "decoder"])
+def test_heads_of_files_that_stay_open_cost_little(zc, tmp_path, reads):
+    names = [f"{i:02}" for i in range(24)]
+    sparse_files(tmp_path, names, 24 * MIB)
+    m = zc.mount(f"file://{tmp_path}")
+    with contextlib.ExitStack() as stack:
+        for name in names:
+            f = stack.enter_context(open(m.join(name), "rb", buffering=128 * KIB))
+            for off, length in reads:
+                f.seek(off)
+                f.read(length)
+            wait_for(lambda: m.status()["sources"][0]["loading"] == [] and not m.status()["backend"]["in_flight"])
+        assert m.status()["backend"]["bytes"] <= 2 * MIB * len(names)
+
+
+def test_a_scan_of_one_open_file_releases_the_read_ahead_of_the_others(zc, tmp_path):
+    names = [f"{i:02}" for i in range(8)]
+    sparse_files(tmp_path, names, 6 * MIB)
+    m = zc.mount(f"file://{tmp_path}", "--prefetch", "off")
+    with contextlib.ExitStack() as stack:
+        files = [stack.enter_context(open(m.join(name), "rb", buffering=128 * KIB)) for name in names]
+        for f in files:
+            f.read(100)
+            wait_for(lambda: m.status()["sources"][0]["loading"] == [] and not m.status()["backend"]["in_flight"])
+        assert m.status()["backend"]["bytes"] <= 6 * MIB + MIB * len(names)
+        files[1].read()
+        wait_for(lambda: m.status()["backend"]["bytes"] == 6 * MIB * len(names))
+
+
+def test_one_pass_over_a_small_cache_downloads_each_file_once(zc):
+    """The sizes leave different fractions of a file free."""
+    with Store({f"{i:03}": bytes(MIB) for i in range(90)}) as store:
+        for kib in 26000, 32000, 41600, 44600, 47600, 48800:
+            m, store.sent = zc.mount("s3://bucket", server=store, size=f"{kib}KiB"), 0
+            for name in store.objects:
+                m.read(name)
+            m.umount()
+            assert store.sent <= 1.05 * 90 * MIB, kib
 
 
 def test_a_second_pass_gets_omitted_files_beyond_the_limit_on_unread_bytes(zc, tmp_path):

@@ -172,8 +172,12 @@ void story_scan_during_pause(struct sim_node *n, const struct sim_layout *l,
     const struct sim_dir *paused = &l->dirs[0];
     read_dir(n, paused, 2);
     sim_wait(n, LONG_PAUSE_S);
-    for (const struct sim_dir *dir = paused + 1; dir->path; dir++)
-        read_dir(n, dir, 1);
+    for (const struct sim_dir *dir = paused + 1; dir->path; dir++) {
+        if (p->order == IN_ORDER)
+            read_dir(n, dir, 1);
+        else
+            read_shuffled(n, dir, seed);
+    }
     read_dir(n, paused, 1);
 }
 
@@ -286,4 +290,20 @@ void story_epochs_after_model(struct sim_node *n, const struct sim_layout *l,
     read_dir(n, model, 1);
     read_shuffled(n, images, 1);
     read_shuffled(n, images, 2);
+}
+
+const struct sim_dir short_jobs_dirs[] = {
+    {"earlier", 256, 4 * M},  {"set-a", 1024, 256 * K}, {"set-b", 1024, 256 * K},
+    {"set-c", 1024, 256 * K}, {"team-a", 1, M},         {"team-b", 1, M},
+    {"team-c", 1, M},         {"team-d", 1, M},         {0}};
+
+void story_short_jobs(struct sim_node *n, const struct sim_layout *l, const struct pattern *p,
+                      uint64_t seed)
+{
+    read_dir(n, &l->dirs[0], 2);
+    sim_wait(n, LONG_PAUSE_S);
+    for (unsigned job = 1; job <= 3; job++) {
+        read_shuffled(n, &l->dirs[job], job);
+        sim_wait(n, 30);
+    }
 }

@@ -59,4 +59,8 @@ extern const struct sim_dir two_scans_dirs[];
 reader_fn story_epochs_after_model;
 extern const struct sim_dir shared_bucket_dirs[];
 
+/* Short jobs follow each other on abandoned data, each with a shuffled data set of the same bucket. */
+reader_fn story_short_jobs;
+extern const struct sim_dir short_jobs_dirs[];
+
 #endif

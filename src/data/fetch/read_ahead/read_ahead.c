@@ -8,8 +8,8 @@
  *
  * 1. A scan is a stream that starts at the beginning of the file, or moves backward as memcpy does
  *    in a mapping. Its window is SCAN_HEAD_START plus SCAN_GAIN times its length. If the source's
- *    previous scan from the beginning ended early, the next one is expected to end at the same
- *    offset. Its window stops there, and starts over without a head start if the reader continues.
+ *    previous scan from the beginning was short (short_scans.h), the next one is expected to end at
+ *    the same offset. Its window stops there, and starts over without a head start if the reader continues.
  * 2. Any other stream may be a single record, such as a tensor or a row group. It is expected to be
  *    as long as the records before it, and that much is requested at once. If it turns out to be
  *    longer, its window equals the excess, and finally grows like that of a scan.
@@ -27,17 +27,15 @@
  * most as long as its stream, and nothing else is requested.
  */
 #include "data/fetch/read_ahead/format_hint.h"
+#include "data/fetch/read_ahead/short_scans.h"
 #include "data/fetch/internal.h"
 
 #define STREAMS_MAX 128
 /* The cost of a seek in bytes: a store that sends 1 GB/s delivers this much in 30 ms. */
 #define SEEK_COST (32 * ZC_MIB)
 #define SCAN_GAIN 8U
-#define SCAN_HEAD_START (8 * ZC_MIB)
 /* A shorter stream at the beginning of a file may only be checking the file's type. */
 #define SCAN_MIN_LENGTH (96 * ZC_KIB)
-/* A longer scan predicts nothing, because a wrong prediction would drain too large a window. */
-#define SCAN_SHORT_LENGTH (24 * ZC_MIB)
 #define RECORD_MIN_LENGTH ZC_MIB /* a shorter record takes too few reads to gain from rule 2 */
 #define RECORD_MAX_LENGTH (64 * ZC_MIB) /* a stream becomes a scan this far past its expected end */
 /* Requests of this size or more are aligned, so that they cover whole chunks. */
@@ -103,7 +101,7 @@ struct zc_streams {
     bool scans;           /* a stream has scanned from the file's beginning */
     _Atomic bool sampled; /* sampling.c has counted one of its seeks */
     bool in_memory;       /* it counts in zc_fetch.memory_streams */
-    uint64_t scan_end;    /* the source's short_scan_end at the first read */
+    struct short_scan scan;
     unsigned resumes;     /* as in struct fetch_bookmark */
     uint64_t position;    /* where the latest read ended */
     bool vouched;         /* the file is a table that is expected to be read whole */
@@ -285,11 +283,12 @@ static uint64_t scan_window(const struct zc_streams *s, const struct stream *str
                             uint64_t certain)
 {
     uint64_t window = SCAN_HEAD_START + SCAN_GAIN * stream->length;
-    if (!s->scan_end)
+    uint64_t end = s->scan.end;
+    if (!end)
         return window;
-    if (stream->read.to < s->scan_end)
-        return ZC_MIN(window, s->scan_end - stream->read.to);
-    return SCAN_GAIN * excess_over(certain, excess_over(s->scan_end, stream_slack(stream)));
+    if (stream->read.to < end)
+        return ZC_MIN(window, end - stream->read.to);
+    return SCAN_GAIN * excess_over(certain, excess_over(end, stream_slack(stream)));
 }
 
 /* Returns the number of bytes to keep requested ahead of a stream. */
@@ -476,6 +475,7 @@ struct zc_streams *zc_streams_new(struct zc_object *o)
     if (!s)
         return NULL;
     s->o = o;
+    short_scan_init(&s->scan, o);
     s->policy = &policies[FORMAT_UNKNOWN];
     pthread_mutex_init(&s->lock, NULL);
     if (o->shared->streams++ == 0)
@@ -487,11 +487,12 @@ void zc_streams_free(struct zc_streams *s)
 {
     if (!s)
         return;
+    uint64_t scan_end = 0;
     for (const struct stream *stream = s->streams; stream < s->streams + s->slots; stream++) {
-        bool ended_early = s->bytes < ZC_MIN(SCAN_SHORT_LENGTH, s->o->shared->size / 2);
         if (stream_scans_from_start(s, stream))
-            streams_source(s)->short_scan_end = ended_early ? stream->read.to : 0;
+            scan_end = stream->read.to;
     }
+    short_scan_close(&s->scan, scan_end, s->bytes);
     streams_set_in_memory(s, false);
     if (--s->o->shared->streams == 0)
         s->o->shared->fetch->streamed_bytes -= s->o->shared->size;
@@ -506,18 +507,20 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
     uint64_t size = s->o->shared->size, half = size / 2;
     bool misses = fetch_budget_note_read(s->o, off, len, s->bytes);
     misses = misses || s->o->shared->offloaded; /* the copies of an earlier pass are gone */
-    if (s->reads == 0)
+    if (s->reads == 0) {
+        short_scan_predict(&s->scan);
         streams_resume(s, range);
+    }
     pthread_mutex_lock(&s->lock);
     bool passes_half = s->bytes <= half && s->bytes + len > half;
-    if (s->reads++ == 0)
-        s->scan_end = streams_source(s)->short_scan_end;
+    s->reads++;
     struct stream *stream = stream_find(s, range);
     if (!stream || (misses && stream_cut_behind(s, stream, range))) {
         stream = stream_start(s, range);
         stream->missed = misses && !s->resumes;
     }
     stream->used = s->reads;
+    struct span scanned = {.from = stream_scans_from_start(s, stream) ? stream->read.to : 0};
     stream_extend(stream, range);
     stream_absorb(s, stream);
     s->position = stream->read.to;
@@ -528,7 +531,8 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
                                  stream->length >= SCAN_MIN_LENGTH);
     s->policy = streams_policy(s, hint);
     s->copies = s->copies || stream->descents >= COPY_DESCENTS;
-    s->scans = s->scans || stream_scans_from_start(s, stream);
+    scanned.to = stream_scans_from_start(s, stream) ? stream->read.to : 0;
+    s->scans = s->scans || scanned.to;
     uint64_t window = stream_window(s, stream);
     /* A read that is not exact also fetches the rest of its chunk. */
     struct zc_access access = {
@@ -538,6 +542,8 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
         .passes_half = passes_half};
     s->bytes += len;
     pthread_mutex_unlock(&s->lock);
+    if (scanned.to > scanned.from)
+        short_scan_advance(&s->scan, scanned.from, scanned.to);
     return access;
 }
 
@@ -611,7 +617,7 @@ static void streams_offload(struct zc_streams *s, uint64_t off)
     pthread_mutex_unlock(&s->lock);
 }
 
-void zc_streams_read_ahead(struct zc_streams *s, uint64_t off)
+static void streams_read_ahead(struct zc_streams *s, uint64_t off)
 {
     struct span forward = {0}, backward = {0}, seek = {0};
     uint64_t window = 0;
@@ -646,4 +652,10 @@ void zc_streams_read_ahead(struct zc_streams *s, uint64_t off)
                                    s->sampled ? SAMPLING_FURTHER : SAMPLING_FIRST))
         s->sampled = true;
     request_spread(s->o, whole.from, whole.to - whole.from, ZC_PRIO_AHEAD, how);
+}
+
+void zc_streams_read_ahead(struct zc_streams *s, uint64_t off)
+{
+    streams_read_ahead(s, off);
+    short_scan_release_others(&s->scan);
 }

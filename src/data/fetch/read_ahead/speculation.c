@@ -159,17 +159,6 @@ void zc_object_set_data_set_bytes(struct zc_object *o, uint64_t bytes)
         zc_cobj_set_fits(shared->fetch->cache, shared->cobj, shared->data_set_fits);
 }
 
-bool zc_object_begin_prefetch(struct zc_object *o)
-{
-    struct fetch_object *shared = o->shared;
-    if (!shared->cobj || fetch_disk_is_slow(shared->fetch))
-        return false;
-    shared->prefetched = true;
-    zc_cobj_set_prefetched(shared->fetch->cache, shared->cobj);
-    zc_stat_count(&o->src->stats.early_bytes, shared->size);
-    return true;
-}
-
 bool zc_object_affords_kernel_window(const struct zc_object *o)
 {
     const struct zc_fetch *f = o->shared->fetch;

@@ -43,6 +43,7 @@ struct prefetch_feedback {
         float bytes;    /* its estimated size */
     } branches[FEEDBACK_BRANCHES];
     uint32_t download_s;
+    bool after_pause;    /* the downloads in branches[0] began after a pause of all reads */
     uint8_t large_opens; /* of uncached large files; saturates */
 };
 
@@ -50,9 +51,9 @@ struct prefetch_feedback {
  * nearest one decides. */
 struct data_set {
     uint64_t headroom; /* the bytes that a limited prefetch may still download */
+    bool is_known;     /* it has had enough visits to show the order of its readers */
     bool jumps;        /* see feedback_jumps */
     bool shuffled;     /* its readers jump, and are proven not to be workers in listing order */
-    bool wasteful;     /* other readers are leaving much of the prefetched data unread */
 };
 
 /* Returns the positions that a job avoids in the subdirectories, which have n entries, as one does

@@ -13,11 +13,10 @@
 
 /* Access history of the small files of a group. */
 struct small_files {
-    uint32_t opened; /* one bit per entry that was opened since `fetched` last changed */
-    /* Number of groups in the batch that fetched this one. 0: not fetched. GROUP_OVER: the
-     * following groups were fetched too. */
-    uint32_t fetched;
-    bool deferred; /* its prefetch stopped at the limit on unread bytes */
+    uint32_t opened;  /* one bit per entry that was opened since `fetched` last changed */
+    uint32_t fetched; /* the number of groups in the batch that fetched this one; 0: none did */
+    bool followed;    /* the following groups were fetched too */
+    bool deferred;    /* its prefetch stopped at the limit on unread bytes */
     /* One bit per entry that was fetched as a part of a pattern (stride.c), and per entry among
      * these whose open continues the pattern. */
     uint32_t picked, marked;
@@ -36,13 +35,7 @@ struct vfs_group {
     uint32_t seen;    /* opened at any time */
     uint32_t unread;  /* prefetched, and not opened since */
     uint32_t skipped; /* omitted from the group's last prefetch */
-    uint32_t lacking; /* directories in which a skipped file was opened */
     bool missed;      /* one of them was opened uncached */
-};
-
-/* The entries that a reader picks periodically: bit i % period of `picks` stands for entry i. */
-struct stride {
-    uint32_t picks, period;
 };
 
 enum span_type { SPAN_SMALL_FILES, SPAN_LARGE_FILES };
@@ -70,6 +63,8 @@ struct open_event {
     bool miss;       /* the file was not fully cached */
     bool prefetched; /* it is the first open since the entry's prefetch began */
     bool marked;     /* see small_files.marked */
+    bool picked;     /* see small_files.picked */
+    bool strays;     /* a pattern has picked other entries of its group, but not this one */
     bool omitted;    /* it is a miss that the prefetch of a small directory had skipped */
     bool evicted;    /* the entry was opened before, and has been evicted since */
     enum trigger trigger;
@@ -120,10 +115,12 @@ static inline bool entry_set_unread(struct vfs_dir *d, uint32_t index, bool unre
 
 /* Grows the group array to cover all entries. Returns false without memory. */
 bool group_make(struct vfs_dir *d);
-/* Among the n groups from `first` on, finds the first consecutive groups that are not fetched yet,
- * marks them as fetched, and returns their entries in *run. */
-void group_take(struct vfs_dir *d, uint32_t first, uint32_t n, struct stride stride,
+/* Among the n groups from `first` on, finds the first consecutive groups that lack some of the entries
+ * `wanted`, marks these as fetched, and returns the groups' entries in *run. */
+void group_take(struct vfs_dir *d, uint32_t first, uint32_t n, uint32_t wanted,
                 struct engine_run *run);
+/* Records that a tally has called for group g, so that hits in it can call for the following ones. */
+void group_set_fetched(struct vfs_dir *d, uint32_t g);
 /* Records that entry `index` was opened. */
 struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss);
 /* Records that a large file was consumed: read from the store if `miss`, or else opened while it
@@ -137,17 +134,20 @@ bool sample_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 
 /* Applies the feedback to an open. Returns true if *run was queued. */
 bool group_prefetch(struct zc_vfs *v, const struct open_event *e, struct engine_run *run);
-/* Fetches the files that continue a pattern of opens up to this one. Returns false if there is
- * none. */
-bool stride_prefetch(struct zc_vfs *v, struct vfs_dir *d, const struct open_event *e);
+/* Fetches the entries that continue a pattern of opens up to this one. Returns false if there is
+ * none. `example` is 0 for a file, and for a directory as in sibling_prefetch_run. */
+bool stride_prefetch(struct zc_vfs *v, struct vfs_dir *d, const struct open_event *e,
+                     uint64_t example);
 /* Counts a miss of an entry in its span, and fetches the span if that completes the count. */
 void span_note_miss(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* The same for a zc_fetch_miss_fn, whose tag is an inode. It also counts the file's directory. */
 void span_note_store_miss(void *vfs, uint64_t node);
+/* Returns true if this node of a cluster owns the first piece of an entry's file. */
+bool entry_is_owned(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* Records in a cluster whether this node owns the file of a miss. */
 void span_note_owner(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* Returns true if nearly all recent misses in the source of d were files that this node owns. */
-bool span_reads_own_files(const struct zc_vfs *v, const struct vfs_dir *d);
+bool span_reads_own_files(const struct vfs_dir *d);
 /* Returns the key of a span's tally, which is the same on all nodes. */
 uint64_t span_key(const struct vfs_dir *d, enum span_type type, uint32_t first, uint32_t rows);
 /* Changes a tally, in the cluster if there is one. */
@@ -174,6 +174,8 @@ void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss);
 void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d);
 /* Initializes zc_vfs.prefetch. */
 void prefetch_engine_init(struct zc_vfs *v);
+/* Returns true if any node of a cluster may read the run's files, so that one copy of each is enough. */
+bool prefetch_is_for_cluster(const struct zc_vfs *v, const struct engine_run *run);
 /* Returns false if the run was dropped. */
 bool prefetch_submit(struct zc_vfs *v, struct engine_run *run);
 /* Returns false if the run's directory is listed. Otherwise lists it, and after the first page

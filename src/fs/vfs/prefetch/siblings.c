@@ -16,7 +16,6 @@
 #include <stdio.h>
 
 #define SIBLING_BYTES_MIN (64 * ZC_KIB) /* limits the directories that share a sample's bytes */
-#define OMISSIONS 2 /* samples of a group that must miss an omitted file before all get it */
 
 /* The entries of a directory of at most one group, with one bit each. */
 struct sample {
@@ -106,8 +105,6 @@ static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uin
                                   .bytes = run->bytes,
                                   .in_order = run->in_order,
                                   .imminent = run->imminent,
-                                  .for_cluster = run->for_cluster,
-                                  .owned = run->owned,
                                   .depth = run->depth + 1,
                                   .limited = run->limited},
                           .kinds = kinds,
@@ -143,12 +140,12 @@ static void sibling_take_files(struct sibling *s, const uint64_t *unused, unsign
 {
     struct vfs_dir *d = s->run.d;
     zc_assert_locked(&d->lock);
-    struct stride wanted = {.picks = UINT32_MAX, .period = GROUP};
+    uint32_t wanted = UINT32_MAX;
     for (uint32_t i = 0; n && i < d->n; i++) {
         uint64_t kind = entry_kind(d, i);
         for (unsigned k = 0; k < n; k++) {
             if (unused[k] == kind)
-                wanted.picks &= ~group_bit(i);
+                wanted &= ~group_bit(i);
         }
     }
     group_take(d, 0, 1, wanted, &s->run);
@@ -262,7 +259,7 @@ void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss)
     pthread_mutex_unlock(&parent->lock);
     if (e.passed)
         feedback_note_passed(v, parent, e.passed * sample_bytes(v, example));
-    if (group_prefetch(v, &e, &run)) {
+    if (!stride_prefetch(v, parent, &e, example) && group_prefetch(v, &e, &run)) {
         run.bytes /= GROUP;
         sibling_prefetch_run(v, &run, example);
     }
@@ -281,15 +278,10 @@ void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d)
     bool shuffled = feedback_of_data_set(v, parent).shuffled;
     pthread_mutex_lock(&parent->lock);
     if (index / GROUP < parent->groups_n) {
-        struct vfs_group *group = &parent->groups[index / GROUP];
-        group->lacking |= group_bit(index);
-        if (__builtin_popcount(group->lacking) >= OMISSIONS) {
-            seen = group->seen;
-            siblings = seen | group->unread;
-            run.in_order = group->lacking & group->lacking >> 1;
-            group->lacking = 0;
-        }
+        seen = parent->groups[index / GROUP].seen;
+        siblings = seen | parent->groups[index / GROUP].unread;
     }
+    run.in_order = !feedback_jumps(&parent->feedback);
     bool is_sample = parent->n <= GROUP;
     uint64_t kinds = parent->feedback.kinds;
     pthread_mutex_unlock(&parent->lock);

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Directory prefetch for a reader that goes in listing order and takes its share of each round, as
- * the ranks of a distributed job do. A group has too few of its opens, or none.
+ * the ranks of a distributed job do. Whole groups would be mostly waste for it.
  *
- * The files of adjacent directories at one depth count as one sequence. If the opens before a miss
- * have repeated a pattern with gaps, the files that continue the pattern are fetched, and no
- * others. Some of them are marked, and the open of a marked file continues the prefetch.
+ * The files of adjacent directories at one depth count as one sequence, and so do sample directories
+ * (siblings.c). If the opens in a sequence have repeated a pattern with gaps, the entries that continue
+ * the pattern are fetched, and no others. Some of them are marked, and the open of a marked entry
+ * continues the prefetch.
  */
 #include "fs/vfs/prefetch/group.h"
 
@@ -16,7 +17,6 @@
 #define HISTORY ((GROUP_FILES - 1) * PERIOD_MAX + 1)
 #define AHEAD_FIRST GROUP      /* files ahead of the reader after a miss */
 #define AHEAD_MOST (4 * GROUP) /* the same, after a marked file */
-#define MARK_EVERY (GROUP / 2)
 
 /* The continuation of a pattern. */
 struct stride_walk {
@@ -25,8 +25,9 @@ struct stride_walk {
     uint32_t period, phase; /* picks[phase] applies to the next file */
     uint32_t ahead;         /* picks that are still to be passed */
     uint32_t taken;
-    bool again;   /* the reader repeats a pass whose files have been evicted */
-    bool crosses; /* the pattern has come from another directory, so it may leave this one */
+    uint64_t example; /* 0 for a pattern of files; otherwise see sibling_prefetch_run */
+    bool again;       /* the reader repeats a pass whose files have been evicted */
+    bool crosses;     /* the pattern has come from another directory, so it may leave this one */
 };
 
 /* Returns the subdirectory of d that is nearest to entry `from` in the direction `step`, pinned. */
@@ -65,9 +66,10 @@ static struct vfs_dir *adjacent_directory(struct zc_vfs *v, struct vfs_dir *d, i
     return next;
 }
 
-static bool entry_is_file(const struct vfs_dir *d, uint32_t index)
+/* Returns true if an entry belongs to the sequence of files, or to that of directories. */
+static bool entry_counts(const struct vfs_dir *d, uint32_t index, bool dirs)
 {
-    return !(d->entries[index].flags & (VFS_DIR | VFS_GONE));
+    return (d->entries[index].flags & (VFS_DIR | VFS_GONE)) == (dirs ? VFS_DIR : 0);
 }
 
 /* Returns true if an entry was opened, or was fetched as a part of a pattern. */
@@ -79,14 +81,15 @@ static bool entry_is_picked(const struct vfs_dir *d, uint32_t index)
     return (group->seen | group->small.picked) & group_bit(index);
 }
 
-/* The files up to an open, going back: picked[0] is that open. */
+/* The entries up to an open, going back: picked[0] is that open. */
 struct history {
     bool picked[HISTORY];
     uint32_t n;
     uint32_t own; /* how many of them lie in the open's directory */
 };
 
-static void history_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct history *h)
+static void history_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool dirs,
+                         struct history *h)
 {
     h->n = h->own = 0;
     vfs_dir_pin(d);
@@ -94,7 +97,7 @@ static void history_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, st
         pthread_mutex_lock(&d->lock);
         uint32_t before = h->n;
         for (uint32_t i = ZC_MIN(end, d->state == VFS_LISTED ? d->n : 0); i-- && h->n < HISTORY;) {
-            if (!entry_is_file(d, i))
+            if (!entry_counts(d, i, dirs))
                 continue;
             h->picked[h->n] = entry_is_picked(d, i);
             gap = h->picked[h->n++] ? 0 : gap + 1;
@@ -108,17 +111,38 @@ static void history_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, st
     }
 }
 
-/* Returns the shortest period with gaps that the history has repeated, or 0. The latest period is
- * not compared, because other ranks of this node may not have finished it. */
-static uint32_t history_period(const struct history *h)
+/* Returns true if the `length` entries from `at` on have gaps, and repeat those one period earlier.
+ * They must include the picks of all later periods. */
+static bool history_repeats(const struct history *h, size_t at, size_t period, size_t length)
+{
+    const bool *pattern = h->picked + at;
+    if (!pattern[0] || !pattern[2 * period] || memcmp(pattern, pattern + period, length) != 0 ||
+        !memchr(pattern, false, period))
+        return false;
+    for (size_t i = 0; i < at; i++) {
+        if (h->picked[i] && !pattern[i % period])
+            return false;
+    }
+    return true;
+}
+
+/* Sets w->picks to the shortest pattern that the history has repeated, or returns false. The latest
+ * periods may be incomplete, because other workers and ranks may not have finished them. */
+static bool history_find_pattern(const struct history *h, bool jumps, struct stride_walk *w)
 {
     for (size_t period = 2; (GROUP_FILES - 1) * period < h->n; period++) {
-        const bool *second = h->picked + period;
-        if (second[0] && second[2 * period] && memcmp(second, second + period, period) == 0 &&
-            memchr(second, false, period))
-            return (uint32_t)period;
+        /* Random opens form short patterns by chance. */
+        size_t length = jumps ? ZC_MAX(period, (size_t)GROUP) : period;
+        for (size_t at = period; at + period + length < h->n; at += period) {
+            if (!history_repeats(h, at, period, length))
+                continue;
+            w->period = (uint32_t)period;
+            for (size_t i = 0; i < period; i++)
+                w->picks[i] = h->picked[at + period - 1 - i];
+            return true;
+        }
     }
-    return 0;
+    return false;
 }
 
 /* Advances to the next pick that is not fetched yet, and marks it. Returns false at the end of the
@@ -132,7 +156,7 @@ static bool walk_take(const struct zc_vfs *v, struct stride_walk *w, uint32_t *i
         w->ahead = 0;
     while (!found && w->ahead && w->run.from < d->n) {
         *index = w->run.from++;
-        if (!entry_is_file(d, *index))
+        if (!entry_counts(d, *index, w->example))
             continue;
         bool picks = w->picks[w->phase];
         w->phase = (w->phase + 1) % w->period;
@@ -144,7 +168,7 @@ static bool walk_take(const struct zc_vfs *v, struct stride_walk *w, uint32_t *i
     if (found) {
         struct vfs_group *group = &d->groups[*index / GROUP];
         group->small.picked |= group_bit(*index);
-        group->small.marked |= w->taken++ % MARK_EVERY ? 0 : group_bit(*index);
+        group->small.marked |= w->taken++ % AHEAD_FIRST ? 0 : group_bit(*index);
         group->skipped &= ~group_bit(*index);
     }
     pthread_mutex_unlock(&d->lock);
@@ -162,10 +186,12 @@ static void walk_continue(struct zc_vfs *v, struct engine_run *position)
         while (more && walk_take(v, w, &run.from)) {
             run.to = run.from + 1;
             more = prefetch_submit(v, &run);
+            if (more && w->example)
+                sibling_prefetch_run(v, &run, w->example);
         }
         pthread_mutex_lock(&d->lock);
         more = more && w->ahead && w->crosses && d->state == VFS_LISTED && d->n &&
-               entry_is_file(d, d->n - 1);
+               entry_counts(d, d->n - 1, w->example);
         pthread_mutex_unlock(&d->lock);
         w->run.d = more ? adjacent_directory(v, d, 1, FEEDBACK_LEVELS) : NULL;
         w->run.from = 0;
@@ -178,29 +204,32 @@ static void walk_continue(struct zc_vfs *v, struct engine_run *position)
     }
 }
 
-bool stride_prefetch(struct zc_vfs *v, struct vfs_dir *d, const struct open_event *e)
+bool stride_prefetch(struct zc_vfs *v, struct vfs_dir *d, const struct open_event *e,
+                     uint64_t example)
 {
+    /* The workers of a reader without gaps begin their batches at a stride too, and then stray. */
+    bool is_due = e->marked || e->trigger >= TRIGGER_GROUP;
+    if (e->strays || (!is_due && (example || !e->miss || e->prefetched)))
+        return false;
     /* Nodes that keep no copies prefetch for each other's readers. */
-    if (v->cfg.part.mine && !v->cfg.part.keeps_copies)
+    if (v->cfg.tally && !v->cfg.part.keeps_copies)
         return false;
     struct data_set set = feedback_of_data_set(v, d);
-    if (set.jumps || set.headroom == 0)
+    if (set.shuffled || (set.jumps && !is_due) || set.headroom == 0)
         return false;
     struct history h;
-    history_read(v, d, e->index, &h);
+    history_read(v, d, e->index, example, &h);
     struct stride_walk w = {.run = {.d = d,
                                     .from = e->index + 1,
-                                    .bytes = RUN_BYTES,
+                                    .bytes = example ? RUN_BYTES / GROUP : RUN_BYTES,
                                     .in_order = true,
                                     .imminent = true,
                                     .limited = true},
                             .again = e->evicted,
-                            .period = history_period(&h),
+                            .example = example,
                             .ahead = e->marked ? AHEAD_MOST : AHEAD_FIRST};
-    if (w.period == 0)
+    if (!history_find_pattern(&h, set.jumps, &w))
         return false;
-    for (uint32_t i = 0; i < w.period; i++)
-        w.picks[i] = h.picked[2 * w.period - 1 - i];
     w.crosses = memchr(h.picked + h.own, true, h.n - h.own) != NULL;
     walk_continue(v, &w.run);
     return true;

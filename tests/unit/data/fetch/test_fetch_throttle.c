@@ -243,12 +243,40 @@ static void hits_on_peers_do_not_make_the_store_look_slow(void **state)
     fetch_throttle_free(&t);
 }
 
+static void prefetch_for_peers_pays_unless_they_are_as_slow_as_the_store(void **state)
+{
+    static const struct {
+        const char *name;
+        double store_ms, peer_ms;
+        bool helps;
+    } cases[] = {
+        {"a distant store", 100, 1, true},
+        {"busy processors and a near store", 30, 25, true},
+        {"busy processors and a distant store", 300, 90, true},
+        {"full links of the nodes", 230, 170, false},
+    };
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        struct fetch_throttle t;
+        int64_t now_ns = ZC_NS_PER_S;
+        fetch_throttle_init(&t);
+        reads(&t, &now_ns, THROTTLE_STORE, cases[i].store_ms, 1, FILE_BYTES);
+        reads(&t, &now_ns, THROTTLE_PEER, cases[i].peer_ms, 1, FILE_BYTES);
+        if (fetch_throttle_helps_peers(&t, 20 * ZC_NS_PER_MS) != cases[i].helps)
+            fail_msg("%s", cases[i].name);
+        for (unsigned round = 0; round < 2; round++)
+            reads(&t, &now_ns, THROTTLE_PEER, 1, 1, FILE_BYTES);
+        assert_true(fetch_throttle_helps_peers(&t, 20 * ZC_NS_PER_MS));
+        fetch_throttle_free(&t);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(prefetch_gets_the_spare_bandwidth),
         cmocka_unit_test(a_link_that_others_fill_gets_little_prefetch),
         cmocka_unit_test(hits_on_peers_do_not_make_the_store_look_slow),
+        cmocka_unit_test(prefetch_for_peers_pays_unless_they_are_as_slow_as_the_store),
         cmocka_unit_test(a_pause_ends_when_the_readers_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

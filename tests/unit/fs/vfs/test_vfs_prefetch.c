@@ -3,6 +3,7 @@
    answers at once and remembers which files were asked for. */
 #include "unit.h"
 
+#include "data/fetch/cluster_prefetch.h"
 #include "fs/vfs/internal.h"
 #include "vfstest.h"
 
@@ -418,22 +419,36 @@ static bool is_mine(void *user, struct zc_objid id, uint64_t off)
     return id.id.lo % 2;
 }
 
-static void a_node_fetches_what_it_owns(void **state)
+static void ignore_miss(void *user, uint64_t tag)
 {
-    struct reading t;
-    unsigned mine = 0;
-    reading_new(&t, 32, 100);
-    t.w.v->cfg.part = (struct zc_warm_part){.mine = is_mine, .piece = CT_CHUNK};
-    for (unsigned i = 0; i < 4; i++)
-        reads(&t, i);
-    for (unsigned i = 4; i < 32; i++) {
-        char name[12];
-        snprintf(name, sizeof(name), "%05u", i);
-        mine += is_mine(NULL, zc_objid_of("folder", name, "v", 100), 0);
+}
+
+static void ignore_tally(void *user, struct zc_tally_change change, zc_tally_fn *done, void *arg)
+{
+    if (done)
+        done(arg, 0);
+}
+
+/* Makes the mount a node of a cluster whose peers have all files, so that no tally counts a miss. */
+static void reading_join(struct reading *t, bool keeps_copies)
+{
+    t->w.v->cfg.part =
+        (struct zc_warm_part){.mine = is_mine, .piece = CT_CHUNK, .keeps_copies = keeps_copies};
+    t->w.v->cfg.tally = ignore_tally;
+    zc_fetch_on_miss(t->w.v->fetch, ignore_miss, NULL);
+}
+
+static void files_from_peers_start_no_guess(void **state)
+{
+    for (unsigned in_order = 0; in_order <= 1; in_order++) {
+        struct reading t;
+        reading_new(&t, 32, 100);
+        reading_join(&t, !in_order);
+        for (unsigned i = 0; i < 8; i++)
+            reads(&t, in_order ? i : i * 13 % 31);
+        asks_for(&t, 8);
+        reading_free(&t);
     }
-    assert_in_range(mine, 1, 27);
-    asks_for(&t, 4 + mine);
-    reading_free(&t);
 }
 
 static void a_node_fetches_all_for_a_reader_in_order(void **state)
@@ -441,8 +456,7 @@ static void a_node_fetches_all_for_a_reader_in_order(void **state)
     for (unsigned stride = 1; stride <= 2; stride++) {
         struct reading t;
         reading_new(&t, 32, 100);
-        t.w.v->cfg.part =
-            (struct zc_warm_part){.mine = is_mine, .piece = CT_CHUNK, .keeps_copies = true};
+        reading_join(&t, true);
         for (unsigned i = 0; i < 4; i++)
             reads(&t, i * stride);
         vt_wait_for_prefetch(&t.w);
@@ -466,7 +480,7 @@ int main(void)
         cmocka_unit_test(large_files_are_prefetched_only_into_free_space),
         cmocka_unit_test(a_node_fetches_all_for_a_reader_in_order),
         cmocka_unit_test(what_was_freed_is_read_anew),
-        cmocka_unit_test(a_node_fetches_what_it_owns),
+        cmocka_unit_test(files_from_peers_start_no_guess),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
