@@ -61,9 +61,9 @@ int zc_limit_new(struct zc_backend *inner, struct zc_net *net, unsigned requests
  * `net`. */
 void zc_limit_pace(struct zc_backend *limit, uint64_t bytes_per_s);
 
-/* Returns the congestion window of a limit wrapper, which any thread may read while the wrapper
- * exists. Its value is 0 while the store does not throttle. */
-const _Atomic unsigned *zc_limit_get_window(struct zc_backend *limit);
+/* Returns the window of the write operation with the most requests in flight, which any thread may
+ * read while the limit wrapper exists. Its value is 0 while the store does not throttle them. */
+const _Atomic unsigned *zc_limit_get_write_window(struct zc_backend *limit);
 
 /* The time during which requests were queued, by the limit that held them. */
 struct zc_limit_clocks {
@@ -80,7 +80,7 @@ int zc_confirm_new(struct zc_backend *inner, struct zc_net *net, struct zc_backe
 /* The limits of directory renames follow these limits of the source. */
 struct zc_move_config {
     unsigned connections;           /* of the limit wrapper; 0: 64 */
-    const _Atomic unsigned *window; /* see zc_limit_get_window; may be NULL */
+    const _Atomic unsigned *window; /* see zc_limit_get_write_window; may be NULL */
     uint64_t memory_target;         /* bytes; may be 0 */
 };
 /* Creates the wrapper that copies files, and emulates renames in stores that have none (move.c).

@@ -10,10 +10,12 @@ import os
 import random
 import signal
 import subprocess
+import threading
 
 import pytest
 from servers.capacity import Parallel, TimeShared
 from servers.oddstore import Pattern
+from servers.writestore import WriteStore
 from support.busy_stores import ManyKeys, busy_stores, duration, small_files  # noqa: F401
 from support.idle_clock import IDLE_CLOCK
 from support.loopback import Nodes
@@ -407,3 +409,60 @@ def test_a_cluster_warms_from_three_busy_datanodes(busy):
     print(took, [capacity.requests for capacity in capacities])
     assert took < 1.3 * count * cost / len(capacities)
     assert sum(capacity.requests for capacity in capacities) <= 1.2 * count
+
+
+class RateLimited(WriteStore):
+    """Refuses the requests with the method `limited` beyond 20 a second."""
+
+    limited, free_at, refused = None, 0, 0
+
+    def answer(self, request):
+        with self.lock:
+            now = IDLE_CLOCK.now()
+            refuses = request.command == self.limited and self.free_at > now + 0.1
+            self.refused += refuses
+            if request.command == self.limited and not refuses:
+                self.free_at = max(self.free_at, now) + 1 / 20
+        if refuses:
+            request.refuse(503, "SlowDown")
+        return refuses or super().answer(request)
+
+
+@pytest.mark.parametrize("limited", ["PUT", "GET"])
+def test_throttled_writes_leave_reads_their_rate_and_the_reverse(busy, background, limited):
+    """Each client has its own directory, because the kernel serializes the creation of files in one."""
+    clients, count, stop = range(16), 10, threading.Event()
+    files = {k: v for client in clients for k, v in small_files(str(client), 200).items()}
+    capacity, store = busy.capacity(Parallel), busy.enter_context(RateLimited(files))
+    capacity.limit(store.server)
+    m = busy.zc.mount("s3://bucket", "--writable", "--metadata-ttl", "1d", "--prefetch", "off", server=store)
+    for client in clients:
+        os.listdir(m.join(str(client)))
+    numbers = {(method, client): itertools.count() for method in ("PUT", "GET") for client in clients}
+
+    def call(method, client):
+        number = next(numbers[method, client])
+        if method == "PUT":
+            save(m.join(f"{client}/{number}.json"), b"{}")
+        else:
+            m.read(f"{client}/{number:04}.jpg")
+
+    def flood(client):
+        while not stop.is_set():
+            call(limited, client)
+
+    def measured(client):
+        for _ in range(count):
+            call("GET" if limited == "PUT" else "PUT", client)
+
+    capacity.cost, store.limited = lambda _: 0.3, limited
+    alone = duration(measured, *clients)
+    flooding = background(duration, flood, *clients)
+    try:
+        wait_for(lambda: store.refused > 10)
+        beside = duration(measured, *clients)
+    finally:
+        stop.set()
+    flooding.result()
+    print(alone, beside, store.refused)
+    assert beside < 1.5 * alone  # The clock's steps add to each round trip; test_limit_throttling.c is exact.

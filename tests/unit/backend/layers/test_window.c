@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests of the overload window against a simulated store, in virtual time. */
-#include "backend/layers/overload.h"
+/* Tests of the window against a simulated store that queues requests, in virtual time. */
+#include "backend/layers/window.h"
 #include "unit.h"
 
 #include <stdlib.h>
@@ -11,30 +11,29 @@
 
 /* A store that serves `workers` requests at a time, in the order of arrival. */
 struct store {
-    struct overload overload;
+    struct window window;
     unsigned workers;
     int64_t cost_ns, spread_ns; /* a request takes cost_ns, and a random part of spread_ns */
     int64_t now, longest_ns;
     unsigned seed, sent;
     int64_t free_ns[CONNECTIONS]; /* when each worker is idle again */
     struct request {
-        struct overload_ticket ticket;
+        struct window_ticket ticket;
         int64_t done_ns; /* 0: the connection is idle */
     } requests[CONNECTIONS];
 };
 
 static void fill_window(struct store *s, unsigned last)
 {
-    unsigned window = s->overload.window ? s->overload.window : FIRST_WINDOW;
     for (struct request *r = s->requests; r < s->requests + CONNECTIONS; r++) {
-        if (r->done_ns || s->overload.running >= window || s->sent == last)
+        if (r->done_ns || window_next_start_ns(&s->window, FIRST_WINDOW, s->now) || s->sent == last)
             continue;
         int64_t *free_ns = s->free_ns;
         for (unsigned i = 1; i < s->workers; i++)
             free_ns = s->free_ns[i] < *free_ns ? &s->free_ns[i] : free_ns;
         int64_t cost_ns = s->cost_ns + s->spread_ns / 1000 * (rand_r(&s->seed) % 1000);
         r->done_ns = *free_ns = ZC_MAX(*free_ns, s->now) + cost_ns;
-        overload_started(&s->overload, &r->ticket, false, s->now);
+        window_started(&s->window, &r->ticket, false, s->now);
         s->sent++;
     }
 }
@@ -63,19 +62,19 @@ static int64_t run(struct store *s, unsigned requests)
         r->done_ns = 0;
         struct zc_silence silence = {s->now - r->ticket.sent_ns, TIMEOUT_NS};
         s->longest_ns = ZC_MAX(s->longest_ns, silence.ns);
-        overload_ended(&s->overload, &r->ticket, &silence, false, s->now);
+        window_ended(&s->window, &r->ticket, &silence, false, s->now);
     }
     return s->now - began_ns;
 }
 
-static void answer(struct overload *o, struct overload_ticket *t, int64_t wait_ns)
+static void answer(struct window *w, struct window_ticket *t, int64_t wait_ns)
 {
-    overload_ended(o, t, &(struct zc_silence){wait_ns, TIMEOUT_NS}, false, t->sent_ns + wait_ns);
+    window_ended(w, t, &(struct zc_silence){wait_ns, TIMEOUT_NS}, false, t->sent_ns + wait_ns);
 }
 
-static void time_out(struct overload *o, struct overload_ticket *t)
+static void time_out(struct window *w, struct window_ticket *t)
 {
-    overload_ended(o, t, &(struct zc_silence){.timed_out = true}, true, t->sent_ns + TIMEOUT_NS);
+    window_ended(w, t, &(struct zc_silence){.timed_out = true}, true, t->sent_ns + TIMEOUT_NS);
 }
 
 static void every_store_is_used_fully_with_a_short_queue(void **state)
@@ -84,7 +83,7 @@ static void every_store_is_used_fully_with_a_short_queue(void **state)
     static const int64_t cost_ms[] = {1, 30, 125, 500, 2500, 5000, 9000};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(workers) * ZC_ARRAY_SIZE(cost_ms) * 2; i++) {
         struct store s = {.workers = workers[i / 2 % ZC_ARRAY_SIZE(workers)], .cost_ns = 1000};
-        overload_init(&s.overload);
+        window_init(&s.window);
         if (i % 2) /* the store was fast before */
             run(&s, 500);
         s.cost_ns = cost_ms[i / 2 / ZC_ARRAY_SIZE(workers)] * ZC_NS_PER_MS;
@@ -105,7 +104,7 @@ static void a_parallel_store_with_uneven_latency_gets_all_connections(void **sta
     for (size_t i = 0; i < ZC_ARRAY_SIZE(range_ms) * seeds; i++) {
         struct store s = {
             .workers = CONNECTIONS, .cost_ns = 30 * ZC_NS_PER_MS, .seed = (unsigned)i};
-        overload_init(&s.overload);
+        window_init(&s.window);
         if (i % 2) /* the store was fast before */
             run(&s, 50);
         s.cost_ns = range_ms[i / seeds][0] * ZC_NS_PER_MS;
@@ -138,7 +137,7 @@ static int64_t run_together(struct store *nodes, unsigned n, unsigned requests)
         r->done_ns = 0;
         if (r->ticket.number > 3 * (uint64_t)FIRST_WINDOW)
             longest_ns = ZC_MAX(longest_ns, now - r->ticket.sent_ns);
-        answer(&s->overload, &r->ticket, now - r->ticket.sent_ns);
+        answer(&s->window, &r->ticket, now - r->ticket.sent_ns);
     }
     return longest_ns;
 }
@@ -151,7 +150,7 @@ static void nodes_that_share_a_queue_keep_it_short(void **state)
         for (int64_t cost_ms = 100; cost_ms <= 1500; cost_ms += 100) {
             for (unsigned i = 0; i < n; i++) {
                 nodes[i] = (struct store){.workers = 1, .cost_ns = cost_ms * ZC_NS_PER_MS};
-                overload_init(&nodes[i].overload);
+                window_init(&nodes[i].window);
             }
             int64_t longest_ns = run_together(nodes, n, 300);
             /* Each node rounds its window up. */
@@ -166,63 +165,63 @@ static void slow_answers_without_a_queue_keep_the_window(void **state)
 {
     for (unsigned batch = 1; batch <= CONNECTIONS; batch++) {
         struct store s = {.workers = CONNECTIONS, .cost_ns = ZC_NS_PER_MS};
-        overload_init(&s.overload);
+        window_init(&s.window);
         run(&s, 1);
         s.cost_ns = 5 * ZC_NS_PER_S;
         s.spread_ns = ZC_NS_PER_S;
         run(&s, batch);
-        assert_true(s.overload.window > 1024);
+        assert_true(s.window.size > 1024);
     }
 }
 
 static void only_a_timeout_that_was_not_overtaken_cuts_the_window(void **state)
 {
-    struct overload o;
-    struct overload_ticket stuck, t;
-    overload_init(&o);
-    overload_started(&o, &stuck, false, 0);
-    overload_started(&o, &t, false, 0);
-    answer(&o, &t, ZC_NS_PER_MS);
-    time_out(&o, &stuck);
-    assert_true(o.window > 1024);
-    overload_started(&o, &stuck, false, TIMEOUT_NS);
-    overload_started(&o, &t, false, TIMEOUT_NS);
-    time_out(&o, &stuck);
-    time_out(&o, &t);
-    assert_int_equal(o.window, 2);
-    overload_started(&o, &t, false, 2 * TIMEOUT_NS);
-    answer(&o, &t, ZC_NS_PER_MS);
-    assert_true(o.window > 1024);
+    struct window w;
+    struct window_ticket stuck, t;
+    window_init(&w);
+    window_started(&w, &stuck, false, 0);
+    window_started(&w, &t, false, 0);
+    answer(&w, &t, ZC_NS_PER_MS);
+    time_out(&w, &stuck);
+    assert_true(w.size > 1024);
+    window_started(&w, &stuck, false, TIMEOUT_NS);
+    window_started(&w, &t, false, TIMEOUT_NS);
+    time_out(&w, &stuck);
+    time_out(&w, &t);
+    assert_int_equal(w.size, 2);
+    window_started(&w, &t, false, 2 * TIMEOUT_NS);
+    answer(&w, &t, ZC_NS_PER_MS);
+    assert_true(w.size > 1024);
 }
 
 static void hung_requests_leave_the_window_as_it_was(void **state)
 {
     struct store s = {.workers = CONNECTIONS, .cost_ns = 2 * ZC_NS_PER_S};
-    struct overload_ticket hung[4], probe;
-    overload_init(&s.overload);
+    struct window_ticket hung[4], probe;
+    window_init(&s.window);
     run(&s, 500);
-    unsigned window = s.overload.window;
+    unsigned window = s.window.size;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(hung); i++)
-        overload_started(&s.overload, &hung[i], false, s.now);
-    time_out(&s.overload, &hung[0]);
-    assert_int_equal(s.overload.window, 2);
-    overload_started(&s.overload, &probe, false, s.now + TIMEOUT_NS);
-    answer(&s.overload, &probe, s.cost_ns);
-    assert_int_equal(s.overload.window, window);
-    assert_int_equal(s.overload.running, 0);
+        window_started(&s.window, &hung[i], false, s.now);
+    time_out(&s.window, &hung[0]);
+    assert_int_equal(s.window.size, 2);
+    window_started(&s.window, &probe, false, s.now + TIMEOUT_NS);
+    answer(&s.window, &probe, s.cost_ns);
+    assert_int_equal(s.window.size, window);
+    assert_int_equal(s.window.running, 0);
 }
 
 static void the_order_of_arrival_does_not_change_the_first_window(void **state)
 {
     const int64_t wait_ns = ZC_NS_PER_S / 2;
     for (unsigned first = 0; first < FIRST_WINDOW; first++) {
-        struct overload o;
-        struct overload_ticket tickets[FIRST_WINDOW];
-        overload_init(&o);
+        struct window w;
+        struct window_ticket tickets[FIRST_WINDOW];
+        window_init(&w);
         for (unsigned i = 0; i < FIRST_WINDOW; i++)
-            overload_started(&o, &tickets[i], false, i * ZC_NS_PER_MS);
-        answer(&o, &tickets[first], wait_ns);
-        assert_int_equal(o.window, TIMEOUT_NS / 4 / wait_ns);
+            window_started(&w, &tickets[i], false, i * ZC_NS_PER_MS);
+        answer(&w, &tickets[first], wait_ns);
+        assert_int_equal(w.size, TIMEOUT_NS / 4 / wait_ns);
     }
 }
 
