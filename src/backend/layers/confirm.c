@@ -279,6 +279,8 @@ static void write_looked(struct confirm_req *r, bool there)
     } else if (r->err == -ENOENT) { /* the store has lost the multipart upload */
         confirm_end(r, r->err);
     } else if (expected || zc_mark_same_writer(mark, in->mark) || confirm_wins(r, there)) {
+        if (!expected && in->len > 0) /* the store's version may have other bytes */
+            r->base.in.same_bytes = false;
         confirm_replace(r, there);
     } else {
         r->err = was[0] ? -ESTALE : -EEXIST;

@@ -36,5 +36,7 @@ void s3_copy_free(struct s3_copy *p);
 
 /* Returns the value of x-amz-copy-source for a key, or NULL if out of memory. The caller frees. */
 char *s3_copy_source(const struct s3 *s, const char *key);
+/* Returns true if the store may take this source for another key. */
+bool s3_copy_may_misread(const struct s3 *s, const char *key);
 
 #endif

@@ -103,6 +103,8 @@ struct s3 {
     struct s3_capabilities capabilities;
     atomic_int guard;              /* enum s3_guard */
     atomic_bool omits_part_sums;   /* the store has not confirmed an upload's checksum algorithm */
+    atomic_int self_copies;        /* enum zc_s3_support: see self_copy.c */
+    atomic_bool versioned;         /* the last upload has got a version ID */
     atomic_bool names_markers;     /* markers are stored as S3_MARKER_NAME */
     atomic_bool sends_request_ids; /* the last listing had a request ID (evidence.c) */
     atomic_bool bucket_seen;       /* a listing has succeeded, such as that of the probe */
@@ -128,6 +130,7 @@ struct s3_response {
     bool archived, restored;    /* as in struct s3_xml_object */
     struct s3_sum_headers sum;
     bool has_request_id;
+    bool versioned; /* the object has a version ID */
     bool from_google, from_minio, from_rclone;
     bool is_html, is_xml; /* by Content-Type */
     char start[160];      /* the first printable characters of the body */

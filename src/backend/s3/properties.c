@@ -14,6 +14,7 @@
  */
 #include "backend/s3/properties.h"
 #include "backend/rename_locks.h"
+#include "backend/s3/write.h"
 
 #include "base/log.h"
 #include "base/xml.h"
@@ -80,14 +81,11 @@ static bool meta_keeps(const struct s3_meta *m, const char *name, size_t n, cons
     return s3_one_of(name, n, plain);
 }
 
-/* Does this header rule out rewriting the object just for a mode or time? In a versioned bucket the
- * old version would keep its storage, and with it any legal hold or retention period. */
+/* Does this header have a checksum that a rewrite of the object would lose? */
 static bool meta_protects(const char *line, size_t n)
 {
     const char *value;
     size_t len;
-    if (zc_http_header_is(line, n, "x-amz-version-id", &value, &len))
-        return len > 0 && (len != 4 || memcmp(value, "null", 4) != 0);
     return zc_http_header_is(line, n, "x-amz-checksum-sha256", &value, &len) ||
            zc_http_header_is(line, n, "x-amz-checksum-sha1", &value, &len);
 }
@@ -164,16 +162,37 @@ bool s3_meta_drop_tags(struct s3_meta *m)
     return true;
 }
 
-/* Adds the mode and mtime that an application has set, in a form that both s3fs and rclone read.
- * The mode is octal with a leading zero, and has no set-ID bits. The usual mode is not stored. */
+/* Returns true if a write may store its mode. A stored mode must not outlast a chmod, which rewrites
+ * neither a large object nor one in a versioned bucket. Copying tools follow the mode of a file's
+ * creation with a chmod after its close. */
+static bool meta_stores_mode(const struct s3_meta *m)
+{
+    const struct zc_req *req = m->call.req;
+    if (req->same_bytes)
+        return true;
+    if (req->op == ZC_OP_BEGIN || req->len > S3_PUT_MAX)
+        return false;
+    return !req->set.made || !atomic_load(&m->call.s3->versioned);
+}
+
+/* The mode is octal with a leading zero, and has no set-ID bits. */
+static void meta_set_mode(struct s3_meta *m, unsigned mode)
+{
+    const char *stored = s3_meta_value(m, META_MODE);
+    snprintf(m->mode, sizeof(m->mode), "0%o", S_IFREG | mode);
+    /* The usual mode is stored only by a copy, in case the store merges the old metadata. */
+    bool needed = mode != 0644 || (stored && s3_write_prefers_copy(m->call.req));
+    bool stores = meta_stores_mode(m) || (stored && strcmp(stored, m->mode) == 0);
+    meta_drop(m, META_MODE, NULL);
+    if (needed && stores)
+        m->more[m->n++] = (struct s3_sign_header){META_MODE, m->mode};
+}
+
+/* Adds the mode and mtime that an application has set, in a form that both s3fs and rclone read. */
 static void meta_add_attributes(struct s3_meta *m, const struct zc_set *set)
 {
-    if (set->mode_set && !(set->made && s3_meta_value(m, META_MODE))) {
-        meta_drop(m, META_MODE, NULL);
-        snprintf(m->mode, sizeof(m->mode), "0%o", S_IFREG | (set->mode & 0777));
-        if ((set->mode & 0777) != 0644)
-            m->more[m->n++] = (struct s3_sign_header){META_MODE, m->mode};
-    }
+    if (set->mode_set && !(set->made && s3_meta_value(m, META_MODE)))
+        meta_set_mode(m, set->mode & 0777);
     if (set->mtime_set && set->mtime_ns >= 0) {
         meta_drop(m, META_MTIME, NULL);
         snprintf(m->mtime, sizeof(m->mtime), "%lld.%09lld",
@@ -305,7 +324,10 @@ static bool meta_is_reproducible(const struct s3_meta *m)
 static void meta_head_done(struct s3_call *c, int err)
 {
     struct s3_meta *m = meta_of(c);
-    if (c->req->same_bytes && (m->protected || err == -EACCES)) {
+    if (err == 0)
+        strcpy(m->etag, c->response.etag);
+    /* An old version would keep its storage, and with it any legal hold or retention period. */
+    if (c->req->same_bytes && (m->protected || c->response.versioned || err == -EACCES)) {
         meta_end(m, zc_error_set(&c->message, -ENOTSUP, "a rewrite would not preserve the object"));
     } else if (c->req->replaces_copy) {
         if (err == 0 && !meta_is_reproducible(m))

@@ -27,14 +27,15 @@ struct s3_meta {
     struct s3_sign_header *more; /* the headers; the array has space for one more */
     size_t n;
     char mark_there[ZC_MARK_BYTES];
-    struct zc_buf about; /* set by s3_meta_look: the metadata for readers, as lines */
+    char etag[ZC_VERSION_MAX + 1]; /* from the HEAD of s3_meta_start; "" without one */
+    struct zc_buf about;           /* set by s3_meta_look: the metadata for readers, as lines */
 
     /* --- private --- */
     struct zc_buf text;       /* the collected headers, as lines "name: value" */
     char mode[16], mtime[32]; /* values of the headers for zc_req.set */
-    bool protected;  /* the object is versioned, or has a checksum that a rewrite would lose */
-    bool incomplete; /* the object has metadata that the response could not express */
-    unsigned tags;   /* nonzero if the object has tags */
+    bool protected;           /* the object has a checksum that a rewrite would lose */
+    bool incomplete;          /* the object has metadata that the response could not express */
+    unsigned tags;            /* nonzero if the object has tags */
 };
 /* Sends a HEAD for the object. Afterwards the call has the parsed response, and `m` has the
  * object's mark. The properties are cached for the next write to the object. */

@@ -81,7 +81,9 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n)
         break;
     case 'x':
         a->from_google |= zc_http_header_is(line, n, "x-guploader-uploadid", &v, &len);
-        if (zc_http_header_is(line, n, "x-amz-bucket-region", &v, &len))
+        if (zc_http_header_is(line, n, "x-amz-version-id", &v, &len))
+            a->versioned = len > 0 && (len != 4 || memcmp(v, "null", 4) != 0);
+        else if (zc_http_header_is(line, n, "x-amz-bucket-region", &v, &len))
             answer_copy(a->region, sizeof(a->region), v, len);
         else if (zc_http_header_is(line, n, "x-amz-retry-after", &v, &len))
             a->pause_ns = answer_pause(v, len, ZC_NS_PER_MS);

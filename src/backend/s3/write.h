@@ -14,6 +14,15 @@
 #define S3_WRITE_PART_MAX (4096 * ZC_MIB) /* S3 allows 5 GiB */
 #define S3_PART_COUNT_MAX 10000
 
+/* Fewer bytes add little to the time of a request, and an upload is the simpler one for a store. */
+#define S3_SELF_COPY_MIN (64 * ZC_KIB)
+
+/* Returns true for a PUT that self_copy.h replaces, if the store allows that. */
+static inline bool s3_write_prefers_copy(const struct zc_req *req)
+{
+    return req->op == ZC_OP_PUT && req->same_bytes && req->len >= S3_SELF_COPY_MIN;
+}
+
 /* ---- write_response.c ---- */
 
 /* The parsed body of a successful response. Absent elements are "" or 0. */

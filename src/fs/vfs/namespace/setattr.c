@@ -4,9 +4,9 @@
  *
  * A store that has only keys (S3) keeps a mode and an mtime as object metadata, which only an
  * upload sets and no listing reports. There the directory entry holds them for this mount, and
- * owners cannot be changed. A small file is uploaded again (fs/file/attr.c), and a large file that
- * gets a new mtime is copied onto itself within the store. Other mounts learn the executable bit
- * and the mtime from attribute records (backend/attrs/table.h).
+ * owners cannot be changed. A small file is committed again (fs/file/attr.c), which S3 turns into
+ * a copy where it can, and a large file that gets a new mtime is copied onto itself. Other mounts
+ * learn the executable bit and the mtime from attribute records (backend/attrs/table.h).
  */
 #include "fs/vfs/namespace/edit.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"

@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: F811 (parameters name imported fixtures)
+"""A mode or time that is set after a file's close costs no second upload on S3, and leaves no outdated mode."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+from servers.filterproxy import Rejection
+from servers.writestore import COPIED, Refusal, WriteStore, headers_of
+from support.data import MIB, make_bytes, write_file
+from support.recorded_bucket import BUSY, DENIED, recorded_bucket  # noqa: F401
+from support.zcache import wait_for
+
+on_versitygw = pytest.mark.parametrize("server", ["versitygw"], indirect=True)  # it enforces If-Match on a copy
+
+THEN = 1_600_000_000
+SMALL, LARGE = 100_000, 16 * MIB + 1
+
+
+def create(path, data, mode, explicitly=False):
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
+        if explicitly:
+            os.fchmod(file.fileno(), mode)
+        file.write(data)
+
+
+def copy_like_uutils(source, path):
+    with open(source, "rb") as file:
+        create(path, file.read(), 0o600)
+    os.chmod(path, 0o400)
+    shutil.copystat(source, path)
+
+
+def copy_with_cp(source, path):
+    subprocess.run(["cp", "-a", source, path], check=True)
+
+
+def copy_and_touch(source, path):
+    shutil.copy(source, path)
+    subprocess.run(["touch", "-r", source, path], check=True)
+
+
+@on_versitygw
+@pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
+def test_copying_tools_and_a_later_chmod_send_the_bytes_once(bucket, work, options):
+    m, data = bucket.mount(*options), make_bytes(SMALL, 1)
+    create(work + "/original", data, 0o444)
+    os.utime(work + "/original", (THEN, THEN))
+    tools = {tool.__name__: tool for tool in (shutil.copy2, copy_like_uutils, copy_with_cp, copy_and_touch)}
+    for name, tool in tools.items():
+        tool(work + "/original", m.join(name))
+    wait_for(lambda: m.status()["stage"]["unsent"] == 0)
+    for name in tools:
+        os.chmod(m.join(name), 0o640)
+    assert m.umount().returncode == 0
+    assert sorted(key for key, size in bucket.stored if size) == sorted(tools)
+    assert bucket.contents() == dict.fromkeys(tools, data)
+    stored = [bucket.metadata(name) for name in tools]
+    assert {(metadata["mode"], float(metadata["mtime"])) for metadata in stored} == {("0100640", THEN)}
+
+
+@on_versitygw
+def test_a_chmod_keeps_the_version_and_properties_of_an_object(bucket):
+    where = {"Bucket": bucket.name, "Key": "f"}
+    bucket.put("f", make_bytes(SMALL, 1), Metadata={"owner": "me"}, ContentType="a/b", Tagging="team=x")
+    before = bucket.client.head_object(**where)
+    os.chmod(bucket.mount().join("f"), 0o750)
+    after = bucket.client.head_object(**where)
+    assert not bucket.stored and (after["ETag"], after["ContentType"]) == (before["ETag"], "a/b")
+    assert (after["Metadata"]["owner"], after["Metadata"]["mode"]) == ("me", "0100750")
+    assert bucket.client.get_object_tagging(**where)["TagSet"] == [{"Key": "team", "Value": "x"}]
+
+
+@on_versitygw
+@pytest.mark.parametrize(("rejection", "uploads"), [(BUSY, 1), (Rejection(0), 1), (DENIED, 2),
+                                                    (Rejection(501, "NotImplemented"), 2)])
+@pytest.mark.parametrize("number", [1, 2], ids=["trial", "copy"])
+def test_a_failed_copy_is_retried_or_replaced_by_an_upload(bucket, rejection, uploads, number):
+    m, data, copies = bucket.mount(), make_bytes(SMALL, 1), []
+
+    def reject(request):
+        copies.extend([request] * (request.operation == "CopyObject"))
+        return rejection if request.operation == "CopyObject" and len(copies) == number else None
+
+    write_file(m.join("f"), data)
+    bucket.proxy.filter = reject
+    os.chmod(m.join("f"), 0o750)
+    assert bucket.stored_keys() == ["f"] * uploads
+    assert bucket.metadata("f")["mode"] == "0100750" and bucket.contents() == {"f": data}
+
+
+class CopyingStore(WriteStore):
+    """Evaluates no condition on the source of a copy. `copies` says how it treats the request otherwise."""
+
+    def __init__(self, copies):
+        super().__init__()
+        self.copies, self.during_copy = copies, lambda: None
+
+    def on_copy(self, request):
+        if self.copies == "as an upload":
+            return self.on_put(request)
+        if self.copies == "never":
+            raise Refusal(412, "PreconditionFailed")
+        data = self.objects[request.key][0]
+        self.during_copy()
+        if self.copies == "conditionally":
+            self.check_destination("copy", request)
+        etag = self.create(request.key, data, headers_of(request.headers, COPIED))
+        return request.send(200, f"<CopyObjectResult><ETag>{etag}</ETag></CopyObjectResult>".encode())
+
+
+@pytest.mark.parametrize("copies", ["conditionally", "unconditionally", "never", "as an upload"])
+def test_a_chmod_loses_no_bytes_however_the_store_copies(zc, copies):
+    """Another client replaces the object during the second chmod."""
+    ours, theirs = make_bytes(SMALL, 1), make_bytes(SMALL, 2)
+    with CopyingStore(copies) as store:
+        m = zc.mount("s3://bucket", "--writable", server=store)
+        write_file(m.join("f"), ours)
+        os.chmod(m.join("f"), 0o750)
+        assert store.contents() == {"f": ours} and store.properties["f"]["x-amz-meta-mode"] == "0100750"
+        store.during_copy = lambda: store.create("f", theirs, {})
+        store.before = lambda kind, _: kind == "put" and store.create("f", theirs, {})
+        os.chmod(m.join("f"), 0o700)
+        assert m.umount().returncode == 0
+        assert store.contents() == {"f": theirs}
+
+
+@on_versitygw
+@pytest.mark.parametrize("explicitly", [False, True], ids=["open", "fchmod"])
+def test_a_large_object_keeps_no_earlier_mode(bucket, explicitly):
+    m = bucket.mount()
+    create(m.join("f"), bytes(LARGE), 0o600, explicitly)
+    os.chmod(m.join("f"), 0o644)
+    assert "mode" not in bucket.metadata("f") and not bucket.keys_of("CopyObject", "UploadPartCopy")
+
+
+def test_a_versioned_object_does_not_keep_the_mode_of_its_creation(zc, stores, new_bucket):
+    server = stores.get("versitygw-versioned")
+    name, client = new_bucket(server), server.client()
+    client.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
+    m = zc.mount(f"s3://{name}", "--writable", server=server)
+    write_file(m.join("first"), b"x")
+    create(m.join("f"), b"y", 0o600)
+    os.chmod(m.join("f"), 0o644)
+    assert "mode" not in client.head_object(Bucket=name, Key="f")["Metadata"]
