@@ -106,6 +106,24 @@ static void end_round(struct window *w, const struct window_ticket *t, const str
         w->base_ns = s->ns;
 }
 
+/* Must precede each change of `running`. */
+static void note_load(struct window *w, int64_t now_ns)
+{
+    w->load_ns += w->running * (uint64_t)(now_ns - w->load_at_ns);
+    w->load_at_ns = now_ns;
+}
+
+/* Returns how many requests have shared the store with an answered one. Its position may count
+ * requests whose answers were already on their way. */
+static unsigned mean_load(const struct window *w, const struct window_ticket *t)
+{
+    uint64_t took_ns = (uint64_t)(w->answer_ns - t->sent_ns);
+    if (took_ns == 0)
+        return t->position;
+    return (unsigned)ZC_MIN((w->load_ns - t->load_ns + took_ns / 2) / took_ns,
+                            (uint64_t)t->position);
+}
+
 static void note_gap(const struct window *w, struct window_ticket *t, int64_t now_ns)
 {
     t->gap_ns = ZC_MAX(t->gap_ns, now_ns - ZC_MAX(t->sent_ns, w->answer_ns));
@@ -213,10 +231,12 @@ int64_t window_next_start_ns(struct window *w, unsigned first_size, int64_t now_
 
 void window_started(struct window *w, struct window_ticket *t, bool bulk, int64_t now_ns)
 {
+    note_load(w, now_ns);
     w->started_ns = now_ns;
     *t = (struct window_ticket){.sent_ns = now_ns,
                                 .number = ++w->started,
                                 .answers = w->answers,
+                                .load_ns = w->load_ns,
                                 .position = ++w->running,
                                 .bulk = bulk};
     zc_list_push_back(&w->tickets, &t->link);
@@ -230,6 +250,7 @@ unsigned window_served(const struct window *w, const struct window_ticket *t)
 void window_ended(struct window *w, struct window_ticket *t, const struct zc_silence *silence,
                   bool failed, int64_t now_ns)
 {
+    note_load(w, now_ns);
     zc_list_del(&t->link);
     w->running -= !t->passed;
     /* The answer to a later request would show that only this connection was stuck. */
@@ -256,8 +277,8 @@ void window_ended(struct window *w, struct window_ticket *t, const struct zc_sil
     raise_size(w, proven_size(w, &in_queue, silence));
     if (was_alone(w, t))
         w->alone_ns = silence->ns;
-    w->proven =
-        size_for(t->position, silence->ns, ZC_MAX(least_target_ns(t, silence), 2 * w->alone_ns));
+    w->proven = size_for(mean_load(w, t), silence->ns,
+                         ZC_MAX(least_target_ns(t, silence), 2 * w->alone_ns));
     if (t->number > w->round || (!overtaken && proven_size(w, t, silence) < t->position))
         end_round(w, t, silence);
 }

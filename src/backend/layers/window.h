@@ -39,6 +39,8 @@ struct window {
     uint64_t cautious;      /* up to this request, sizes are rounded down, because of a timeout */
     uint64_t answered;      /* the highest number of an answered request */
     uint64_t answers;       /* how many requests were answered */
+    uint64_t load_ns;       /* the integral of `running` over time; it may wrap */
+    int64_t load_at_ns;     /* the end of that integral */
     int64_t base_ns;        /* the wait that fewer requests would not shorten */
     int64_t alone_ns;       /* the wait of the last request that had no other beside it */
     /* The state before the last cuts, until they have shortened the waits; position 0: none. */
@@ -58,6 +60,7 @@ struct window_ticket {
     int64_t gap_ns; /* the longest time without any answer since then */
     uint64_t number;
     uint64_t answers;  /* window.answers at the start */
+    uint64_t load_ns;  /* window.load_ns at the start */
     unsigned position; /* requests in flight at the start, including this one */
     bool passed;
     bool bulk; /* the store has much data to write, which may explain a long wait */

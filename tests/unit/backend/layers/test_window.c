@@ -225,6 +225,31 @@ static void the_order_of_arrival_does_not_change_the_first_window(void **state)
     }
 }
 
+/* The answers to a batch are delivered one by one, and the first may cause another request. */
+static void answers_that_were_on_their_way_prove_no_larger_window(void **state)
+{
+    const int64_t cost_ns = 5 * ZC_NS_PER_S / 2;
+    for (unsigned batch = 2; batch <= FIRST_WINDOW; batch++) {
+        for (unsigned delivered = 1; delivered <= batch; delivered++) {
+            struct window w;
+            struct window_ticket tickets[FIRST_WINDOW], next;
+            window_init(&w);
+            window_started(&w, &next, false, 0);
+            answer(&w, &next, cost_ns);
+            unsigned alone = w.proven;
+            for (unsigned i = 0; i < batch; i++)
+                window_started(&w, &tickets[i], false, cost_ns);
+            for (unsigned i = 0; i < batch; i++) {
+                answer(&w, &tickets[i], batch * cost_ns);
+                if (i + 1 == delivered)
+                    window_started(&w, &next, false, w.answer_ns);
+            }
+            answer(&w, &next, cost_ns);
+            assert_int_equal(w.proven, alone);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -235,6 +260,7 @@ int main(void)
         cmocka_unit_test(only_a_timeout_that_was_not_overtaken_cuts_the_window),
         cmocka_unit_test(hung_requests_leave_the_window_as_it_was),
         cmocka_unit_test(the_order_of_arrival_does_not_change_the_first_window),
+        cmocka_unit_test(answers_that_were_on_their_way_prove_no_larger_window),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
