@@ -374,6 +374,7 @@ int zc_hdfs_new(struct zc_net *net, const struct zc_hdfs_config *cfg, struct zc_
     h->be.traits = (struct zc_traits){.part_size = HDFS_PART,
                                       .part_limit = HDFS_PARTS,
                                       .networked = true,
+                                      .short_stalls = true,
                                       .writes = true,
                                       .owned = true,
                                       .directories = true,
