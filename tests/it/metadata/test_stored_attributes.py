@@ -76,7 +76,7 @@ def test_a_chmod_keeps_the_version_and_properties_of_an_object(bucket):
 @on_versitygw
 @pytest.mark.parametrize(("rejection", "uploads"), [(BUSY, 1), (Rejection(0), 1), (DENIED, 2),
                                                     (Rejection(501, "NotImplemented"), 2)])
-@pytest.mark.parametrize("number", [1, 2], ids=["trial", "copy"])
+@pytest.mark.parametrize("number", [pytest.param(1, id="trial", marks=pytest.mark.nightly), pytest.param(2, id="copy")])
 def test_a_failed_copy_is_retried_or_replaced_by_an_upload(bucket, rejection, uploads, number):
     m, data, copies = bucket.mount(), make_bytes(SMALL, 1), []
 
