@@ -45,20 +45,23 @@ def copy_and_touch(source, path):
 @on_versitygw
 @pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
 def test_copying_tools_and_a_later_chmod_send_the_bytes_once(bucket, work, options):
-    m, data = bucket.mount(*options), make_bytes(SMALL, 1)
-    create(work + "/original", data, 0o444)
-    os.utime(work + "/original", (THEN, THEN))
+    m = bucket.mount(*options)
     tools = {tool.__name__: tool for tool in (shutil.copy2, copy_like_uutils, copy_with_cp, copy_and_touch)}
+    # Equal contents at different times would look like a store with one ETag for all objects.
+    files = {name: make_bytes(SMALL, seed) for seed, name in enumerate(tools)}
     for name, tool in tools.items():
-        tool(work + "/original", m.join(name))
+        create(f"{work}/{name}", files[name], 0o444)
+        os.utime(f"{work}/{name}", (THEN, THEN))
+        tool(f"{work}/{name}", m.join(name))
     wait_for(lambda: m.status()["stage"]["unsent"] == 0)
     for name in tools:
         os.chmod(m.join(name), 0o640)
     assert m.umount().returncode == 0
     assert sorted(key for key, size in bucket.stored if size) == sorted(tools)
-    assert bucket.contents() == dict.fromkeys(tools, data)
-    stored = [bucket.metadata(name) for name in tools]
-    assert {(metadata["mode"], float(metadata["mtime"])) for metadata in stored} == {("0100640", THEN)}
+    assert bucket.contents() == files
+    stored = {name: bucket.metadata(name) for name in tools}
+    for name, metadata in stored.items():
+        assert (metadata["mode"], float(metadata["mtime"])) == ("0100640", THEN), name
 
 
 @on_versitygw

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # ruff: noqa: F811 (parameters name imported fixtures)
 """Renames of directories with many files on S3. They report their progress, and leave connections and a part of the
-congestion window to readers and uploads."""
+throttled window to readers and uploads."""
 
 import errno
 import os
