@@ -94,6 +94,8 @@ struct net_sock {
     unsigned char in_epoll;      /* events that epoll watches */
     unsigned char wanted;        /* events that curl wants */
     struct zc_http_priv *pushes; /* the socket's request, if sendfile.c sends its body */
+    /* The request that last waited on the socket, until it ends. It is only compared. */
+    const struct zc_http_priv *request;
 };
 
 struct net_loop {
@@ -177,7 +179,8 @@ int net_socket_close(void *loop, curl_socket_t fd);
 int net_socket_wanted(CURL *curl, curl_socket_t fd, int what, void *loop, void *unused);
 /* Passes a socket's epoll event on to curl. */
 void net_socket_event(struct net_loop *l, const struct epoll_event *ev);
-/* Clears all references from the loop's sockets to a finished request. */
+/* Clears all references from the loop's sockets to a finished request, whose connection is idle from
+ * now on. */
 void net_sockets_forget(struct net_loop *l, const struct zc_http_priv *p);
 
 /* sendfile.c */

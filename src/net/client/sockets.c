@@ -9,6 +9,9 @@
  * that this file's callbacks open and close, because a descriptor closed elsewhere would leave the
  * epoll set unnoticed.
  *
+ * Input on an idle connection means that the server has closed it. curl 7.88 takes a connection
+ * with an unread TLS alert for alive, and would send a request on it, so the loop discards the input.
+ *
  * curl 7.88 closes a socket that is still connecting without the callback, and only then asks to
  * stop watching it. Another thread may own the descriptor by then, so that request makes no system
  * call either. The outdated entry is corrected when this loop gets the descriptor again.
@@ -90,8 +93,10 @@ int net_socket_wanted(CURL *curl, curl_socket_t fd, int what, void *loop, void *
     if (events)
         curl_easy_getinfo(curl, CURLINFO_PRIVATE, &easy);
     struct zc_http_priv *p = easy ? ((struct net_easy *)(void *)easy)->p : NULL;
-    if (p)
+    if (p) {
         p->fd = fd;
+        s->request = p;
+    }
     s->pushes = p && p->pushes ? p : NULL;
     s->wanted = events;
     events |= sockets_pushes(s) ? EPOLLOUT : 0;
@@ -100,11 +105,44 @@ int net_socket_wanted(CURL *curl, curl_socket_t fd, int what, void *loop, void *
     return sockets_watch(l, fd, s, events);
 }
 
+/* Adds the connection of a request that ended without ever waiting for it to the epoll set. */
+static void sockets_watch_unseen(struct net_loop *l, const struct zc_http_priv *p)
+{
+    curl_socket_t fd = CURL_SOCKET_BAD;
+    curl_easy_getinfo(p->easy->curl, CURLINFO_ACTIVESOCKET, &fd);
+    if ((size_t)fd < l->n_socks && l->socks[fd].ours && !l->socks[fd].in_epoll)
+        sockets_watch(l, fd, &l->socks[fd], EPOLLIN);
+}
+
 void net_sockets_forget(struct net_loop *l, const struct zc_http_priv *p)
 {
-    for (size_t i = 0; i < l->n_socks; i++)
+    struct net_sock *s = p->fd >= 0 && l->socks[p->fd].request == p ? &l->socks[p->fd] : NULL;
+    if (s)
+        s->request = NULL;
+    if (p->req->status && (!s || !s->ours))
+        sockets_watch_unseen(l, p);
+    for (size_t i = 0; p->pushes && i < l->n_socks; i++)
         if (l->socks[i].pushes == p)
             l->socks[i].pushes = NULL;
+}
+
+/* Handles an event that curl does not wait for. An idle connection with input is left at its end of
+ * file, where every version of curl recognizes that it is dead. */
+static void sockets_unwanted_event(struct net_loop *l, int fd, struct net_sock *s)
+{
+    char input[512];
+    if (!s->ours || s->request) {
+        sockets_watch(l, fd, s, 0);
+        return;
+    }
+    if (recv(fd, input, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && errno == EAGAIN) {
+        sockets_watch(l, fd, s, EPOLLIN); /* The event was meant for the last request. */
+        return;
+    }
+    shutdown(fd, SHUT_RDWR);
+    while (recv(fd, input, sizeof(input), MSG_DONTWAIT) > 0) {
+    }
+    sockets_watch(l, fd, s, 0);
 }
 
 void net_socket_event(struct net_loop *l, const struct epoll_event *ev)
@@ -114,7 +152,7 @@ void net_socket_event(struct net_loop *l, const struct epoll_event *ev)
     if (!s->in_epoll)
         return; /* an earlier event in this batch closed the socket */
     if (!s->wanted) {
-        sockets_watch(l, fd, s, 0);
+        sockets_unwanted_event(l, fd, s);
         return;
     }
     uint32_t events = ev->events;

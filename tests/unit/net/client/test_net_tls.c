@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests of buffered TLS reception. The test's own thread is the server, and decides which bytes of
- * which records the client has received at each step. */
+/* Tests of buffered TLS reception, and of closed TLS connections. The test's own thread is the server,
+ * and decides which bytes of which records the client has received at each step. */
 #include "net/client/net.h"
 
 #include "httptest.h"
@@ -9,6 +9,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <openssl/ssl.h>
+#include <poll.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,7 +21,7 @@
 
 static atomic_uint receives;
 
-/* Overrides the C library's function, which only libcurl calls. */
+/* Overrides the C library's function, which only the client calls. */
 ssize_t recv(int fd, void *buf, size_t n, int flags)
 {
     receives++;
@@ -33,6 +34,7 @@ struct fixture {
     SSL_CTX *ctx;
     SSL *ssl; /* writes to memory after the handshake */
     char url[64];
+    const char *method;
     struct zc_http req;
     atomic_size_t received, wrong;
     atomic_size_t done;
@@ -64,7 +66,8 @@ static void fixture_open(struct fixture *f, int version)
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t len = sizeof(at);
     *f = (struct fixture){.listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0),
-                          .ctx = server_context(version)};
+                          .ctx = server_context(version),
+                          .method = "GET"};
     assert_int_equal(bind(f->listener, (struct sockaddr *)&at, len), 0);
     assert_int_equal(listen(f->listener, 1), 0);
     assert_int_equal(getsockname(f->listener, (struct sockaddr *)&at, &len), 0);
@@ -102,7 +105,7 @@ static void request(struct fixture *f, uint64_t expect)
     static const struct zc_net_tls tls = {.no_verify = true};
     char head[1024];
     f->received = f->done = 0;
-    f->req = (struct zc_http){.method = "GET",
+    f->req = (struct zc_http){.method = f->method,
                               .url = f->url,
                               .tls = &tls,
                               .expect = expect,
@@ -115,6 +118,8 @@ static void request(struct fixture *f, uint64_t expect)
     assert_int_equal(zc_net_start(f->net, &f->req), 0);
     if (!f->ssl) {
         int on = 1;
+        while (poll(&(struct pollfd){.fd = f->listener, .events = POLLIN}, 1, 1) == 0)
+            assert_false(f->done);
         f->fd = accept4(f->listener, NULL, NULL, SOCK_CLOEXEC);
         setsockopt(f->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
         f->ssl = SSL_new(f->ctx);
@@ -229,10 +234,70 @@ static void test_the_loop_sleeps_on_an_incomplete_record(void **state)
     fixture_close(&f);
 }
 
+enum ending { ALERT_AND_FIN, ALERT_ONLY, RESPONSE_AND_FIN, FIN_ONLY, RESET, ENDINGS };
+
+/* Ends the server's side of the connection. The descriptor stays open, unless it is reset. */
+static void end_connection(struct fixture *f, enum ending how)
+{
+    if (how == RESPONSE_AND_FIN)
+        record_text(f, "HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n");
+    if (how < FIN_ONLY) {
+        SSL_shutdown(f->ssl);
+        transmit(f, 0);
+    }
+    if (how == RESET) {
+        setsockopt(f->fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+        close(f->fd);
+        f->fd = -1;
+    } else if (how != ALERT_ONLY) {
+        shutdown(f->fd, SHUT_WR);
+    }
+    SSL_free(zc_steal_ptr(&f->ssl));
+}
+
+static void on_timer(void *fired, bool cancelled)
+{
+    *(atomic_size_t *)fired = 1;
+}
+
+/* Returns when the loop has handled the events that its sockets have now. */
+static void let_loop_poll(struct fixture *f)
+{
+    for (int i = 0; i < 2; i++) { /* The first timer may run in an iteration that began earlier. */
+        atomic_size_t fired = 0;
+        assert_int_equal(zc_net_timer(f->net, 0, 0, on_timer, &fired), 0);
+        wait_until(&fired, 1);
+    }
+}
+
+static void test_a_closed_idle_connection_is_not_reused(void **state)
+{
+    static const int versions[] = {TLS1_2_VERSION, TLS1_3_VERSION};
+    static const char *const methods[] = {"GET", "PUT", "POST", "DELETE"};
+    for (size_t v = 0; v < ZC_ARRAY_SIZE(versions); v++) {
+        struct fixture f;
+        fixture_open(&f, versions[v]);
+        request(&f, 0);
+        respond(&f, 1, 1, false);
+        finish(&f, 1);
+        for (size_t i = 0; i < ENDINGS * ZC_ARRAY_SIZE(methods); i++) {
+            end_connection(&f, i % ENDINGS);
+            zc_autoclose int ended = f.fd;
+            let_loop_poll(&f);
+            f.method = methods[i / ENDINGS];
+            request(&f, 0);
+            respond(&f, 1, 1, false);
+            finish(&f, 1);
+        }
+        fixture_close(&f);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_buffered_records_are_delivered),
+        cmocka_unit_test(test_a_closed_idle_connection_is_not_reused),
         cmocka_unit_test(test_one_call_receives_many_records),
         cmocka_unit_test(test_the_loop_sleeps_on_an_incomplete_record),
     };
