@@ -181,7 +181,9 @@ static void loop_collect(struct net_loop *l)
         if (msg->msg != CURLMSG_DONE)
             continue;
         curl_easy_getinfo(msg->easy_handle, CURLINFO_PRIVATE, &easy);
-        loop_end(l, ((struct net_easy *)(void *)easy)->p, result);
+        struct zc_http_priv *p = ((struct net_easy *)(void *)easy)->p;
+        if (!net_connect_starts_again(p, result) || !net_transfer_restart(l, p))
+            loop_end(l, p, result);
     }
 }
 
@@ -255,6 +257,8 @@ static void loop_sweep(struct net_loop *l)
         else
             loop_finish(l, p, -ETIMEDOUT);
     }
+    zc_list_each (struct zc_http_priv, p, &l->active, link)
+        net_connect_check(l, p);
 }
 
 static void loop_run_due(struct net_loop *l)

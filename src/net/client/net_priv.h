@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Internal declarations of the HTTP client, shared by net.c (the API), loop.c (the event loop),
- * sockets.c (its sockets), transfer.c (one request on one curl handle), sendfile.c (sendfile
- * uploads) and tls_buffer.c (buffered reception of TLS records).
+ * sockets.c (its sockets), transfer.c (one request on one curl handle), connect.c (silent
+ * addresses), sendfile.c (sendfile uploads) and tls_buffer.c (buffered reception of TLS records).
  *
  * A loop has no locks. Other threads communicate with it only through its message queue (`posts`);
  * all its other state belongs to its thread.
@@ -69,6 +69,9 @@ struct zc_http_priv {
     bool cancelled;
     bool no_system_ca;   /* the system's CA bundle could not be loaded */
     bool begun;          /* curl has started to send the request */
+    unsigned skips;      /* for connect.c: silent addresses that were given up */
+    bool restarted;      /* for connect.c: the transfer has started again after that */
+    int64_t started_ns;  /* when the request became active */
     int err;             /* reason for aborting: an error from data(), a stall or the deadline */
     int64_t progress_ns; /* time of the last progress; for a queued request, its arrival */
     int64_t excused_ns;  /* the part of the time since then that does not count as a stall */
@@ -96,6 +99,7 @@ struct net_sock {
     struct zc_http_priv *pushes; /* the socket's request, if sendfile.c sends its body */
     /* The request that last waited on the socket, until it ends. It is only compared. */
     const struct zc_http_priv *request;
+    int64_t opened_ns;
 };
 
 struct net_loop {
@@ -142,6 +146,13 @@ static inline int64_t net_stall_ns(const struct zc_http *req)
     return req->stall_ns ? req->stall_ns : 15 * ZC_NS_PER_S;
 }
 
+/* Returns the rest of an active request's connect timeout, which may be negative. */
+static inline int64_t net_connect_left_ns(const struct zc_http_priv *p)
+{
+    int64_t timeout_ns = p->req->connect_timeout_ns ? p->req->connect_timeout_ns : 10 * ZC_NS_PER_S;
+    return p->started_ns + timeout_ns - p->loop->now_ns;
+}
+
 /* Returns an active request's wait for its next progress. */
 static inline struct net_wait net_wait_of(const struct zc_http_priv *p)
 {
@@ -183,6 +194,13 @@ void net_socket_event(struct net_loop *l, const struct epoll_event *ev);
  * now on. */
 void net_sockets_forget(struct net_loop *l, const struct zc_http_priv *p);
 
+/* connect.c */
+/* Makes curl take the host's next address if the TCP handshake of an active request has failed, or
+ * has had no answer. */
+void net_connect_check(struct net_loop *l, struct zc_http_priv *p);
+/* Returns true if a transfer that curl has ended must be restarted, because no other address worked. */
+bool net_connect_starts_again(struct zc_http_priv *p, CURLcode result);
+
 /* sendfile.c */
 /* Returns true if the request's body is to be sent with sendfile. */
 bool net_push_applies(const struct zc_http *req);
@@ -209,6 +227,8 @@ bool net_tls_buffer_drain(struct net_loop *l);
 /* Adds the request to curl. Returns 0 or -errno; after an error the caller must still call the
  * request's done(). */
 int net_transfer_start(struct net_loop *l, struct zc_http_priv *p);
+/* Starts a transfer again that has failed to connect. Returns false if curl refuses. */
+bool net_transfer_restart(struct net_loop *l, struct zc_http_priv *p);
 /* Removes the request from curl. `result` is curl's result code. Returns the error code for
  * done(). */
 int net_transfer_end(struct net_loop *l, struct zc_http_priv *p, CURLcode result);

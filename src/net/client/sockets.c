@@ -39,7 +39,7 @@ curl_socket_t net_socket_open(void *loop, curlsocktype purpose, struct curl_sock
         return CURL_SOCKET_BAD;
     struct net_sock *s = sockets_at(l, fd);
     if (s)
-        *s = (struct net_sock){.ours = true};
+        *s = (struct net_sock){.ours = true, .opened_ns = l->now_ns};
     return fd;
 }
 
