@@ -329,6 +329,25 @@ static _Atomic uint64_t *call_counter(const struct http_call *c)
     return &stats->others;
 }
 
+static void call_on_resent(struct zc_http *http)
+{
+    struct http_call *c = zc_container_of(http, struct http_call, http);
+    zc_stat_count(call_counter(c), 1);
+    zc_stat_count(&c->op->store->stats.reissued, 1);
+}
+
+static enum zc_http_read call_read_kind(const struct http_call *c)
+{
+    switch (c->kind) {
+    case HTTP_CALL_DOWNLOAD:
+        return ZC_HTTP_READ_DATA;
+    case HTTP_CALL_LIST:
+        return ZC_HTTP_READ_LISTING;
+    default:
+        return http_call_writes(c) ? ZC_HTTP_READ_NONE : ZC_HTTP_READ_METADATA;
+    }
+}
+
 static const char *call_method(const struct http_call *c)
 {
     switch (c->kind) {
@@ -394,6 +413,8 @@ static void call_reset(struct http_call *c, const char *url)
         .stall_ns = zc_req_transfer_stall_ns(req, call_stall_ns(c)),
         .silence = &c->op->req->silence,
         .steady = !http_call_writes(c),
+        .read = call_read_kind(c),
+        .resent = call_on_resent,
         .deadline_ns = req->deadline_ns,
         .loop = c->op->lane,
         .header = call_on_header,

@@ -12,8 +12,7 @@
 /* Requests on different connections may be reordered by this fraction of their wait. */
 #define BACKLOG_REORDER_SHARE 4
 
-/* Returns a hash of the URL's scheme, host and port. */
-static uint64_t backlog_server(const char *url)
+uint64_t net_server_of(const char *url)
 {
     const char *slashes = strstr(url, "//");
     size_t start = slashes ? (size_t)(slashes - url) + 2 : 0;
@@ -24,7 +23,7 @@ void net_backlog_answered(struct net_backlog *b, const struct net_wait *w, int64
 {
     if (now_ns - w->since_ns < ZC_MIN(w->timeout_ns / BACKLOG_LATE_SHARE, BACKLOG_LOG_NS))
         return;
-    struct net_late_answer answer = {backlog_server(w->url), w->since_ns, now_ns};
+    struct net_late_answer answer = {net_server_of(w->url), w->since_ns, now_ns};
     pthread_mutex_lock(&b->lock);
     b->ring[b->count++ % NET_BACKLOG_ANSWERS] = answer;
     pthread_mutex_unlock(&b->lock);
@@ -32,7 +31,7 @@ void net_backlog_answered(struct net_backlog *b, const struct net_wait *w, int64
 
 int64_t net_backlog_moved_ns(struct net_backlog *b, const struct net_wait *w)
 {
-    uint64_t server = backlog_server(w->url);
+    uint64_t server = net_server_of(w->url);
     int64_t moved_ns = 0, last_sent_ns = 0;
     pthread_mutex_lock(&b->lock);
     for (size_t i = 0; i < ZC_MIN(b->count, (uint64_t)NET_BACKLOG_ANSWERS); i++) {

@@ -33,6 +33,9 @@ struct net_wait {
     int64_t since_ns, timeout_ns;
 };
 
+/* Returns a hash of the URL's scheme, host and port. */
+uint64_t net_server_of(const char *url);
+
 /* Records that the server has ended a wait. */
 void net_backlog_answered(struct net_backlog *b, const struct net_wait *w, int64_t now_ns);
 /* Returns when the server last answered a request that was queued ahead of `w`. Returns 0 if it

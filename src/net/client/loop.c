@@ -62,22 +62,58 @@ int net_loop_post(struct net_loop *l, struct net_post *post)
     return r;
 }
 
+static void loop_release(struct zc_http_priv *p)
+{
+    if (p->original) {
+        p->original->copy = NULL;
+        net_priv_unref(p->original);
+    }
+    net_priv_unref(p);
+}
+
+static void loop_uncount(struct net_loop *l, const struct zc_http_priv *p)
+{
+    l->n_long -= p->req->expect >= LOOP_LONG;
+    l->n_active--;
+}
+
+/* Ends the spare transfer of a read that was sent twice. */
+static void loop_drop(struct net_loop *l, struct zc_http_priv *p)
+{
+    if (p->easy) {
+        loop_uncount(l, p);
+        net_transfer_remove(l, p, CURLE_ABORTED_BY_CALLBACK);
+    }
+    zc_list_del(&p->link);
+    p->req = NULL;
+    loop_release(p);
+}
+
 static void loop_finish(struct net_loop *l, struct zc_http_priv *p, int err)
 {
     struct zc_http *req = p->req;
+    struct zc_http_priv *rival = net_resend_rival(p);
+    if (p->spare) {
+        loop_drop(l, p);
+        return;
+    }
+    if (rival)
+        loop_drop(l, rival);
     zc_list_del(&p->link);
     p->req = NULL;
     req->done(req, err);
-    net_priv_unref(p);
+    loop_release(p);
 }
 
 /* Ends an active request. */
 static void loop_end(struct net_loop *l, struct zc_http_priv *p, CURLcode result)
 {
-    l->n_long -= p->req->expect >= LOOP_LONG;
-    int err = net_transfer_end(l, p, result);
-    l->n_active--;
-    loop_finish(l, p, err);
+    if (p->spare) {
+        loop_drop(l, p);
+        return;
+    }
+    loop_uncount(l, p);
+    loop_finish(l, p, net_transfer_end(l, p, result));
 }
 
 /* Since when nothing came of it, or of those that it waits for. */
@@ -107,16 +143,17 @@ static void loop_admit(struct net_loop *l)
     }
 }
 
-static void loop_cancel(struct net_loop *l, struct zc_http_priv *p)
+static void loop_cancel(struct net_loop *l, struct zc_http_priv *original)
 {
-    if (p->req) {
+    struct zc_http_priv *p = original->spare ? original->copy : original;
+    if (p && p->req) {
         p->cancelled = true;
         if (p->easy)
             loop_end(l, p, CURLE_ABORTED_BY_CALLBACK);
         else
             loop_finish(l, p, -ECANCELED);
     }
-    net_priv_unref(p);
+    net_priv_unref(original);
 }
 
 static void loop_take(struct net_loop *l, struct net_post *post)
@@ -233,6 +270,11 @@ static void loop_find_late(struct net_loop *l, struct zc_list *list, struct zc_l
 {
     zc_list_each_safe (struct zc_http_priv, p, list, link) {
         loop_discount_delay(l, &p->progress_ns);
+        if (p->spare) { /* It ends with the other transfer, unless that one is answered before. */
+            if (net_resend_rival(p)->answered)
+                loop_drop(l, p);
+            continue;
+        }
         int64_t still = l->now_ns - loop_still_ns(p);
         bool stalled = loop_is_stalled(l, p, still);
         if (!stalled && !(p->req->deadline_ns && l->now_ns >= p->req->deadline_ns))
@@ -257,8 +299,10 @@ static void loop_sweep(struct net_loop *l)
         else
             loop_finish(l, p, -ETIMEDOUT);
     }
-    zc_list_each (struct zc_http_priv, p, &l->active, link)
+    zc_list_each (struct zc_http_priv, p, &l->active, link) {
         net_connect_check(l, p);
+        net_resend_check(l, p);
+    }
 }
 
 static void loop_run_due(struct net_loop *l)

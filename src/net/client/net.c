@@ -28,6 +28,7 @@ static void net_destroy(struct zc_net *net)
         net_loop_fini(&net->loops[i]);
     net_ca_cache_free(&net->system_ca);
     pthread_mutex_destroy(&net->own_backlog.lock);
+    pthread_mutex_destroy(&net->overtaking.lock);
     pthread_mutex_destroy(&net->lock);
     free(net);
     curl_global_cleanup();
@@ -56,6 +57,7 @@ int zc_net_new(const struct zc_net_config *cfg, struct zc_net **out)
     net_ca_cache_init(&net->system_ca);
     pthread_mutex_init(&net->lock, NULL);
     pthread_mutex_init(&net->own_backlog.lock, NULL);
+    pthread_mutex_init(&net->overtaking.lock, NULL);
     net->backlog = &net->own_backlog;
     net->n_loops = n;
     net->per_loop = ZC_MAX((connections + n - 1) / n, 1u);

@@ -54,6 +54,15 @@ struct zc_net_tls {
     bool no_verify;
 };
 
+/* The kinds of reads, whose usual waits may differ on one server. */
+enum zc_http_read {
+    ZC_HTTP_READ_NONE,
+    ZC_HTTP_READ_DATA,
+    ZC_HTTP_READ_METADATA,
+    ZC_HTTP_READ_LISTING,
+    ZC_HTTP_READ_KINDS
+};
+
 struct zc_http {
     /* --- set by the caller before zc_net_start; strings must stay valid until done() --- */
     const char *method; /* "GET", "HEAD", ... */
@@ -89,6 +98,10 @@ struct zc_http {
     /* Count response bytes as progress only at 1 KiB/s or more. A slower response then times out,
      * because another connection may be faster. */
     bool steady;
+    /* Set for a request that may be sent twice. If later reads overtake it (overtaking.h), a copy is
+     * sent, and the callbacks see only the response that arrives first. */
+    enum zc_http_read read;
+    void (*resent)(struct zc_http *); /* called when the copy is sent; may be NULL */
     int64_t deadline_ns; /* zc_now_ns() value by which the request must be done; 0 = none */
     bool direct;         /* ignore the proxy environment variables */
     unsigned loop;       /* index of the event loop, modulo the number of loops */
@@ -124,8 +137,8 @@ bool zc_http_header_is(const char *line, size_t n, const char *name, const char 
                        size_t *len);
 
 /* Starts a request without blocking. There are no retries, except that a GET or HEAD is resent if a
- * reused connection breaks. Returns 0, -ENOMEM, or -ESHUTDOWN during shutdown; done() is not called
- * after an error return. */
+ * reused connection breaks, and as `read` allows. Returns 0, -ENOMEM, or -ESHUTDOWN during shutdown;
+ * done() is not called after an error return. */
 int zc_net_start(struct zc_net *net, struct zc_http *req);
 /* Cancels a request. done() still runs on the loop, with -ECANCELED unless the request had already
  * completed. Must not be called after done() has run. */

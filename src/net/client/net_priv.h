@@ -2,7 +2,8 @@
 /*
  * Internal declarations of the HTTP client, shared by net.c (the API), loop.c (the event loop),
  * sockets.c (its sockets), transfer.c (one request on one curl handle), connect.c (silent
- * addresses), sendfile.c (sendfile uploads) and tls_buffer.c (buffered reception of TLS records).
+ * addresses), resend.c (overtaken reads), sendfile.c (sendfile uploads) and tls_buffer.c (buffered
+ * reception of TLS records).
  *
  * A loop has no locks. Other threads communicate with it only through its message queue (`posts`);
  * all its other state belongs to its thread.
@@ -13,6 +14,7 @@
 #include "base/list.h"
 #include "net/client/backlog.h"
 #include "net/client/net.h"
+#include "net/client/overtaking.h"
 #include "net/client/system_ca.h"
 #include "net/client/timers.h"
 
@@ -88,6 +90,12 @@ struct zc_http_priv {
     size_t block_len;
     const char *ahead; /* the remainder of that block, which data() has already been given */
     size_t ahead_len;
+    /* For resend.c. A copy holds a reference to its original. */
+    struct zc_http_priv *original, *copy;
+    uint64_t number; /* of a read, in the order of the starts */
+    bool answered;   /* the status line has arrived */
+    bool resent;     /* the request has had its one copy */
+    bool spare;      /* the other transfer serves the request */
     struct curl_slist headers[NET_HEADERS];
     struct curl_slist *more; /* allocated instead if there are more than NET_HEADERS lines */
 };
@@ -138,6 +146,7 @@ struct zc_net {
     /* Points to own_backlog, or to that of the client whose uploads this one sends. */
     struct net_backlog *backlog;
     struct net_backlog own_backlog;
+    struct net_overtaking overtaking;
     struct net_loop loops[];
 };
 
@@ -201,6 +210,14 @@ void net_connect_check(struct net_loop *l, struct zc_http_priv *p);
 /* Returns true if a transfer that curl has ended must be restarted, because no other address worked. */
 bool net_connect_starts_again(struct zc_http_priv *p, CURLcode result);
 
+/* resend.c */
+/* Queues a copy of an active read if later reads have overtaken it. */
+void net_resend_check(struct net_loop *l, struct zc_http_priv *p);
+/* Notes a status line. Returns false if the response is not the one that serves the request. */
+bool net_resend_answered(struct zc_http_priv *p, int status);
+/* Returns the request's other transfer, or NULL if it has none any more. */
+struct zc_http_priv *net_resend_rival(const struct zc_http_priv *p);
+
 /* sendfile.c */
 /* Returns true if the request's body is to be sent with sendfile. */
 bool net_push_applies(const struct zc_http *req);
@@ -232,6 +249,8 @@ bool net_transfer_restart(struct net_loop *l, struct zc_http_priv *p);
 /* Removes the request from curl. `result` is curl's result code. Returns the error code for
  * done(). */
 int net_transfer_end(struct net_loop *l, struct zc_http_priv *p, CURLcode result);
+/* Removes a transfer from curl, and leaves its request as it is. */
+void net_transfer_remove(struct net_loop *l, struct zc_http_priv *p, CURLcode result);
 struct net_easy *net_easy_new(struct net_loop *l);
 void net_easy_free(struct net_easy *e);
 void net_priv_unref(struct zc_http_priv *p);

@@ -119,7 +119,7 @@ void net_sockets_forget(struct net_loop *l, const struct zc_http_priv *p)
     struct net_sock *s = p->fd >= 0 && l->socks[p->fd].request == p ? &l->socks[p->fd] : NULL;
     if (s)
         s->request = NULL;
-    if (p->req->status && (!s || !s->ours))
+    if (p->answered && (!s || !s->ours))
         sockets_watch_unseen(l, p);
     for (size_t i = 0; p->pushes && i < l->n_socks; i++)
         if (l->socks[i].pushes == p)
