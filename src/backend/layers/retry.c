@@ -228,6 +228,7 @@ static void retry_submit(struct zc_layer_req *base)
     base->in.after_timeout |= base->in.silence.timed_out;
     base->in.silence = (struct zc_silence){0};
     req->sent_ns = zc_now_ns();
+    base->in.stalled_ns = base->in.after_timeout ? req->sent_ns - req->since_ns : 0;
     base->in.stall_ns = ZC_MAX(retry_give_up_ns(req) - req->sent_ns, (int64_t)1);
     if (retry_rules[base->in.op].resumes) {
         base->in.off = base->outer->off + req->got;

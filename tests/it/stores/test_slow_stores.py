@@ -138,6 +138,16 @@ def test_reads_avoid_a_sick_datanode(busy, seconds):
     assert took < 15
 
 
+@pytest.mark.parametrize(("datanodes", "seconds"), [(1, 14), (2, 19), (3, 14), (3, 24), (6, 14)])
+def test_a_read_succeeds_if_all_datanodes_are_slow(busy, datanodes, seconds):
+    capacities, files = [busy.capacity(Parallel) for _ in range(datanodes)], small_files("d", 1)
+    m = busy.hdfs(files, *capacities)()
+    for capacity in capacities:
+        capacity.cost = lambda _: seconds
+    assert {path: m.read(path) for path in files} == files
+    assert sum(capacity.requests for capacity in capacities) <= 5
+
+
 @pytest.mark.parametrize(("store", "latency"), [("s3", 0.3), ("s3", 2), ("s3", 6), ("hdfs", 0.3), ("hdfs", 1.5)])
 def test_a_parallel_store_gets_all_connections(busy, store, latency):
     """Only the first downloads of a mount are fewer."""
