@@ -4,9 +4,11 @@
  *
  * Before version 8.16, curl gives the first address half of the connect timeout. The loop instead
  * aborts a TCP handshake that has had no answer when the kernel would first repeat it, and curl then
- * takes the next address. curl does not tell whether there is one. If all addresses fail, the
- * transfer therefore starts again, and waits for the rest of its connect timeout. No byte of the
- * request has been sent by then, so this is safe for every method.
+ * takes the next address. Other connections avoid the silent address for a while.
+ *
+ * curl does not tell whether there is another address. If none works, the transfer therefore starts
+ * again with all of them, and waits for the rest of its connect timeout. No byte of the request has
+ * been sent by then, so this is safe for every method.
  */
 #include "net/client/net_priv.h"
 
@@ -19,6 +21,25 @@
 #define CONNECT_SILENCE_NS ZC_NS_PER_S /* TCP's initial retransmission timeout */
 /* More silent addresses suggest a slow path to the host, on which each change loses a handshake. */
 #define CONNECT_SKIPS 2u
+#define CONNECT_AVOID_NS (60 * ZC_NS_PER_S)
+
+static struct net_silent_address *connect_entry(const struct net_loop *l, uint64_t address)
+{
+    return &l->net->silent[address % NET_SILENT_ADDRESSES];
+}
+
+bool net_connect_avoids(struct zc_http_priv *p, uint64_t address)
+{
+    struct net_silent_address *entry = connect_entry(p->loop, address);
+    if (entry->address != address || entry->until_ns <= p->loop->now_ns || p->begun)
+        return false;
+    if (p->restarted) {
+        entry->until_ns = 0;
+        return false;
+    }
+    p->avoided = true;
+    return true;
+}
 
 static bool connect_is_unanswered(int fd)
 {
@@ -46,15 +67,19 @@ static bool connect_skips(const struct zc_http_priv *p, const struct net_sock *s
 
 void net_connect_check(struct net_loop *l, struct zc_http_priv *p)
 {
-    if (p->begun || p->fd < 0)
+    if (p->begun)
         return;
-    const struct net_sock *s = &l->socks[p->fd];
-    if (s->request != p || !s->wanted) {
+    const struct net_sock *s = p->fd < 0 ? NULL : &l->socks[p->fd];
+    if (!s || s->request != p || !s->wanted) {
         /* After an address has failed, curl 7.88 waits for its next timer before it tries another.
            The end of a pause makes it run the transfer. */
         curl_easy_pause(p->easy->curl, CURLPAUSE_RECV);
         curl_easy_pause(p->easy->curl, CURLPAUSE_CONT);
     } else if (connect_skips(p, s)) {
+        struct net_silent_address *entry = connect_entry(l, s->address);
+        entry->address = s->address;
+        entry->until_ns = l->now_ns + CONNECT_AVOID_NS;
+        p->avoided = true;
         p->skips++;
         shutdown(p->fd, SHUT_RDWR); /* curl sees a reset */
     }
@@ -62,7 +87,7 @@ void net_connect_check(struct net_loop *l, struct zc_http_priv *p)
 
 bool net_connect_starts_again(struct zc_http_priv *p, CURLcode result)
 {
-    if (result != CURLE_COULDNT_CONNECT || p->begun || !p->skips || p->restarted)
+    if (result != CURLE_COULDNT_CONNECT || p->begun || !p->avoided || p->restarted)
         return false;
     p->restarted = true;
     return true;

@@ -59,6 +59,7 @@ int zc_net_new(const struct zc_net_config *cfg, struct zc_net **out)
     pthread_mutex_init(&net->own_backlog.lock, NULL);
     pthread_mutex_init(&net->overtaking.lock, NULL);
     net->backlog = &net->own_backlog;
+    net->silent = net->own_silent;
     net->n_loops = n;
     net->per_loop = ZC_MAX((connections + n - 1) / n, 1u);
     net->pool_size = ZC_MAX(cfg->idle / n, net->per_loop);
@@ -88,8 +89,10 @@ struct zc_net *zc_net_for_uploads(struct zc_net *net)
     const struct zc_net_config cfg = {.loops = net->n_loops,
                                       .connections = 2 * net->n_loops * net->per_loop};
     pthread_mutex_lock(&net->lock);
-    if (!net->uploads && !zc_net_stopped(net) && zc_net_new(&cfg, &net->uploads) == 0)
+    if (!net->uploads && !zc_net_stopped(net) && zc_net_new(&cfg, &net->uploads) == 0) {
         net->uploads->backlog = net->backlog;
+        net->uploads->silent = net->silent;
+    }
     struct zc_net *uploads = net->uploads ? net->uploads : net;
     pthread_mutex_unlock(&net->lock);
     return uploads;

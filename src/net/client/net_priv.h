@@ -26,6 +26,7 @@
 #define NET_SWEEP_NS (100 * ZC_NS_PER_MS) /* interval between checks for timeouts */
 #define NET_IDLE_MAX 128                  /* idle curl handles that a loop keeps for reuse */
 #define NET_HEADERS 24                    /* request header lines that fit without an allocation */
+#define NET_SILENT_ADDRESSES 64
 
 enum net_post_kind { NET_POST_START, NET_POST_CANCEL, NET_POST_TIMER };
 
@@ -72,6 +73,7 @@ struct zc_http_priv {
     bool no_system_ca;   /* the system's CA bundle could not be loaded */
     bool begun;          /* curl has started to send the request */
     unsigned skips;      /* for connect.c: silent addresses that were given up */
+    bool avoided;        /* for connect.c: an address was given up or left out */
     bool restarted;      /* for connect.c: the transfer has started again after that */
     int64_t started_ns;  /* when the request became active */
     int err;             /* reason for aborting: an error from data(), a stall or the deadline */
@@ -108,6 +110,7 @@ struct net_sock {
     /* The request that last waited on the socket, until it ends. It is only compared. */
     const struct zc_http_priv *request;
     int64_t opened_ns;
+    uint64_t address; /* a hash of the server's address and port */
 };
 
 struct net_loop {
@@ -135,6 +138,12 @@ struct net_loop {
     int no_socket;      /* errno if the last socket() call failed, else 0 */
 };
 
+/* An address that has not answered a TCP handshake. A race between two loops only loses an entry. */
+struct net_silent_address {
+    _Atomic uint64_t address; /* as in struct net_sock */
+    _Atomic int64_t until_ns;
+};
+
 struct zc_net {
     unsigned n_loops;
     unsigned per_loop;  /* connection limit of each loop */
@@ -146,6 +155,8 @@ struct zc_net {
     /* Points to own_backlog, or to that of the client whose uploads this one sends. */
     struct net_backlog *backlog;
     struct net_backlog own_backlog;
+    struct net_silent_address *silent; /* shared like `backlog` */
+    struct net_silent_address own_silent[NET_SILENT_ADDRESSES];
     struct net_overtaking overtaking;
     struct net_loop loops[];
 };
@@ -194,7 +205,7 @@ int64_t net_loop_starved_ns(struct net_loop *l);
 
 /* sockets.c */
 /* curl callbacks that open a socket, close it, and set the events that curl waits for. */
-curl_socket_t net_socket_open(void *loop, curlsocktype purpose, struct curl_sockaddr *addr);
+curl_socket_t net_socket_open(void *easy, curlsocktype purpose, struct curl_sockaddr *addr);
 int net_socket_close(void *loop, curl_socket_t fd);
 int net_socket_wanted(CURL *curl, curl_socket_t fd, int what, void *loop, void *unused);
 /* Passes a socket's epoll event on to curl. */
@@ -207,6 +218,8 @@ void net_sockets_forget(struct net_loop *l, const struct zc_http_priv *p);
 /* Makes curl take the host's next address if the TCP handshake of an active request has failed, or
  * has had no answer. */
 void net_connect_check(struct net_loop *l, struct zc_http_priv *p);
+/* Returns true if the request is not to connect to this address, because it was silent recently. */
+bool net_connect_avoids(struct zc_http_priv *p, uint64_t address);
 /* Returns true if a transfer that curl has ended must be restarted, because no other address worked. */
 bool net_connect_starts_again(struct zc_http_priv *p, CURLcode result);
 

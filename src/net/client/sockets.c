@@ -18,6 +18,7 @@
  */
 #include "net/client/net_priv.h"
 
+#include "base/digest.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -30,16 +31,20 @@ static struct net_sock *sockets_at(struct net_loop *l, int fd)
     return zc_grow(l->socks, l->n_socks, (size_t)fd + 1) ? &l->socks[fd] : NULL;
 }
 
-curl_socket_t net_socket_open(void *loop, curlsocktype purpose, struct curl_sockaddr *addr)
+curl_socket_t net_socket_open(void *easy, curlsocktype purpose, struct curl_sockaddr *addr)
 {
-    struct net_loop *l = loop;
+    struct zc_http_priv *p = ((struct net_easy *)easy)->p;
+    struct net_loop *l = p->loop;
+    uint64_t address = zc_hash64(0, &addr->addr, addr->addrlen);
+    if (net_connect_avoids(p, address))
+        return CURL_SOCKET_BAD;
     int fd = socket(addr->family, addr->socktype | SOCK_CLOEXEC, addr->protocol);
     l->no_socket = fd < 0 ? errno : 0;
     if (fd < 0)
         return CURL_SOCKET_BAD;
     struct net_sock *s = sockets_at(l, fd);
     if (s)
-        *s = (struct net_sock){.ours = true, .opened_ns = l->now_ns};
+        *s = (struct net_sock){.ours = true, .opened_ns = l->now_ns, .address = address};
     return fd;
 }
 

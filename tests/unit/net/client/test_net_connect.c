@@ -122,20 +122,46 @@ static int call_wait(const struct call *c)
     return c->err;
 }
 
-/* curl's timeouts run on the real clock, so this one is too long to expire. */
-static void a_silent_address_costs_a_second(void **state)
+/* Runs REQUESTS at once, and returns the time that they take. curl's timeouts run on the real clock,
+ * so they are too long to expire. */
+static int64_t connect_all(struct fixture *f, const char *host)
 {
-    static const char *const hosts[] = {"12.lan", "123.lan"}; /* one and two silent addresses */
     static struct call calls[REQUESTS];
-    struct fixture *f = *state;
     int64_t began_ns = zc_now_ns();
-    for (size_t i = 0; i < REQUESTS; i++)
-        call_start(f, &calls[i], i & 2 ? "POST" : "GET", hosts[i & 1], 200);
-    for (size_t i = 0; i < REQUESTS; i++) {
+    for (int i = 0; i < REQUESTS; i++)
+        call_start(f, &calls[i], i & 1 ? "POST" : "GET", host, 200);
+    for (int i = 0; i < REQUESTS; i++)
         assert_int_equal(call_wait(&calls[i]), 0);
-        assert_in_range(calls[i].ended_ns - began_ns, 0, (2 + (i & 1)) * ZC_NS_PER_S);
-    }
-    assert_int_equal(ht_requests(f->server), REQUESTS);
+    return zc_now_ns() - began_ns;
+}
+
+static void a_silent_address_costs_a_second_once(void **state)
+{
+    struct fixture *f = *state;
+    /* The order of the addresses is random, so one round may not meet the silent one. */
+    for (int round = 0; round < 2; round++)
+        assert_in_range(connect_all(f, "12.lan"), 0, 2 * ZC_NS_PER_S);
+    assert_in_range(connect_all(f, "12.lan"), 0, ZC_NS_PER_S);
+    assert_int_equal(ht_requests(f->server), 3 * REQUESTS);
+}
+
+/* A host's only address is not avoided, although a handshake with it was lost. */
+static void an_address_that_returns_is_used_at_once(void **state)
+{
+    struct fixture *f = *state;
+    struct call lost, later;
+    struct pollfd queue = {.fd = f->silent[0].listener, .events = POLLIN};
+    call_start(f, &lost, "GET", "2.lan", 200);
+    usleep(1500000);
+    zc_net_cancel(f->net, &lost.http);
+    assert_int_equal(call_wait(&lost), -ECANCELED);
+    assert_int_equal(listen(queue.fd, 8), 0);
+    close(accept(queue.fd, NULL, NULL));
+    call_start(f, &later, "POST", "2.lan", 200);
+    while (poll(&queue, 1, 10) == 0)
+        assert_false(later.ended_ns);
+    zc_net_cancel(f->net, &later.http);
+    assert_int_equal(call_wait(&later), -ECANCELED);
 }
 
 /* Its addresses may only be slow, so the request must not fail early, or with another error. */
@@ -152,7 +178,8 @@ static void a_silent_host_has_the_whole_connect_timeout(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_silent_address_costs_a_second, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_silent_address_costs_a_second_once, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_address_that_returns_is_used_at_once, setup, teardown),
         cmocka_unit_test_setup_teardown(a_silent_host_has_the_whole_connect_timeout, setup,
                                         teardown),
     };
