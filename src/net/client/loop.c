@@ -219,7 +219,8 @@ static void loop_collect(struct net_loop *l)
             continue;
         curl_easy_getinfo(msg->easy_handle, CURLINFO_PRIVATE, &easy);
         struct zc_http_priv *p = ((struct net_easy *)(void *)easy)->p;
-        if (!net_connect_starts_again(p, result) || !net_transfer_restart(l, p))
+        bool again = p->got_dead || net_connect_starts_again(p, result);
+        if (!again || !net_transfer_restart(l, p))
             loop_end(l, p, result);
     }
 }

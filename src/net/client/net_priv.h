@@ -72,6 +72,7 @@ struct zc_http_priv {
     bool cancelled;
     bool no_system_ca;   /* the system's CA bundle could not be loaded */
     bool begun;          /* curl has started to send the request */
+    bool got_dead;       /* curl has chosen a dead connection, on which nothing was sent */
     unsigned skips;      /* for connect.c: silent addresses that were given up */
     bool avoided;        /* for connect.c: an address was given up or left out */
     bool restarted;      /* for connect.c: the transfer has started again after that */
@@ -109,6 +110,7 @@ struct net_sock {
     struct zc_http_priv *pushes; /* the socket's request, if sendfile.c sends its body */
     /* The request that last waited on the socket, until it ends. It is only compared. */
     const struct zc_http_priv *request;
+    uint16_t dead_port; /* the local port, if the server has closed the idle connection; else 0 */
     int64_t opened_ns;
     uint64_t address; /* a hash of the server's address and port */
 };
@@ -133,6 +135,7 @@ struct net_loop {
     bool batch;             /* the thread's class is SCHED_BATCH */
     struct net_sock *socks; /* indexed by descriptor */
     size_t n_socks;
+    unsigned n_dead;    /* sockets with a dead_port */
     int64_t lookups_ns; /* start of the period that `lookups` counts */
     unsigned lookups;   /* DNS lookups started in that period */
     int no_socket;      /* errno if the last socket() call failed, else 0 */
@@ -210,6 +213,8 @@ int net_socket_close(void *loop, curl_socket_t fd);
 int net_socket_wanted(CURL *curl, curl_socket_t fd, int what, void *loop, void *unused);
 /* Passes a socket's epoll event on to curl. */
 void net_socket_event(struct net_loop *l, const struct epoll_event *ev);
+/* Returns true if the server has closed the idle connection that has this local port. */
+bool net_socket_is_dead(const struct net_loop *l, int own_port);
 /* Clears all references from the loop's sockets to a finished request, whose connection is idle from
  * now on. */
 void net_sockets_forget(struct net_loop *l, const struct zc_http_priv *p);
@@ -257,7 +262,7 @@ bool net_tls_buffer_drain(struct net_loop *l);
 /* Adds the request to curl. Returns 0 or -errno; after an error the caller must still call the
  * request's done(). */
 int net_transfer_start(struct net_loop *l, struct zc_http_priv *p);
-/* Starts a transfer again that has failed to connect. Returns false if curl refuses. */
+/* Starts a transfer again that has got no working connection. Returns false if curl refuses. */
 bool net_transfer_restart(struct net_loop *l, struct zc_http_priv *p);
 /* Removes the request from curl. `result` is curl's result code. Returns the error code for
  * done(). */

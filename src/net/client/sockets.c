@@ -11,6 +11,7 @@
  *
  * Input on an idle connection means that the server has closed it. curl 7.88 takes a connection
  * with an unread TLS alert for alive, and would send a request on it, so the loop discards the input.
+ * curl 8.23 does not examine a connection that it has just used, so the loop also records the port.
  *
  * curl 7.88 closes a socket that is still connecting without the callback, and only then asks to
  * stop watching it. Another thread may own the descriptor by then, so that request makes no system
@@ -22,6 +23,7 @@
 #include "base/log.h"
 
 #include <errno.h>
+#include <netinet/in.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
@@ -51,8 +53,10 @@ curl_socket_t net_socket_open(void *easy, curlsocktype purpose, struct curl_sock
 int net_socket_close(void *loop, curl_socket_t fd)
 {
     struct net_loop *l = loop;
-    if ((size_t)fd < l->n_socks)
+    if ((size_t)fd < l->n_socks) {
+        l->n_dead -= l->socks[fd].dead_port != 0;
         l->socks[fd] = (struct net_sock){0};
+    }
     return close(fd);
 }
 
@@ -131,8 +135,23 @@ void net_sockets_forget(struct net_loop *l, const struct zc_http_priv *p)
             l->socks[i].pushes = NULL;
 }
 
+static uint16_t sockets_own_port(int fd)
+{
+    struct sockaddr_in6 own = {0}; /* The port of an IPv4 address is at the same offset. */
+    socklen_t size = sizeof(own);
+    return getsockname(fd, (struct sockaddr *)&own, &size) == 0 ? ntohs(own.sin6_port) : 0;
+}
+
+bool net_socket_is_dead(const struct net_loop *l, int own_port)
+{
+    for (size_t i = 0; l->n_dead && own_port && i < l->n_socks; i++)
+        if (l->socks[i].dead_port == own_port)
+            return true;
+    return false;
+}
+
 /* Handles an event that curl does not wait for. An idle connection with input is left at its end of
- * file, where every version of curl recognizes that it is dead. */
+ * file, where curl recognizes that it is dead. */
 static void sockets_unwanted_event(struct net_loop *l, int fd, struct net_sock *s)
 {
     char input[512];
@@ -143,6 +162,10 @@ static void sockets_unwanted_event(struct net_loop *l, int fd, struct net_sock *
     if (recv(fd, input, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && errno == EAGAIN) {
         sockets_watch(l, fd, s, EPOLLIN); /* The event was meant for the last request. */
         return;
+    }
+    if (!s->dead_port) {
+        s->dead_port = sockets_own_port(fd);
+        l->n_dead += s->dead_port != 0;
     }
     shutdown(fd, SHUT_RDWR);
     while (recv(fd, input, sizeof(input), MSG_DONTWAIT) > 0) {
