@@ -126,6 +126,28 @@ def test_a_stuck_connection_is_noticed_beside_working_ones(busy, background, sto
     assert arrivals[1] - arrivals[0] < STALL_S[store] + 2
 
 
+@pytest.mark.parametrize("store", ["s3", "gcs", "azure", "hub", "hdfs"])
+def test_an_overtaken_read_is_sent_again(busy, background, store):
+    capacity, files = busy.capacity(Parallel), small_files("d", 4)
+    m = getattr(busy, store)({**files, "lost.jpg": bytes(77)}, capacity)("--prefetch", "off")
+    arrivals = []
+
+    def cost(request):
+        if request.command == "GET" and ("lost" in request.path or "length=77" in request.path):
+            arrivals.append(request.path)
+            return FOREVER if len(arrivals) == 1 else 0.2
+        return 0.2
+
+    os.listdir(m)
+    os.listdir(m.join("d"))
+    capacity.cost = cost
+    lost = background(duration, m.read, "lost.jpg")
+    wait_for(lambda: arrivals)
+    duration(m.read, *files)
+    assert lost.result() < 2.5
+    assert m.status()["backend"]["reissued"] == 1
+
+
 @pytest.mark.parametrize("seconds", [FOREVER, 3], ids=["dead", "slow"])
 def test_reads_avoid_a_sick_datanode(busy, seconds):
     sick, *healthy = busy.capacity(), busy.capacity(Parallel), busy.capacity(Parallel)

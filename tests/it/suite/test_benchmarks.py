@@ -47,6 +47,11 @@ def test_scale_measures_each_kind_of_cache(run_quickly, kind, result):
     assert results[f"{kind}-small-{result}"] > 0 and results[f"{kind}-medium-{result}"] > 0
 
 
+def test_habits_measures_both_stores(run_quickly):
+    results = run_quickly("habits", "--only", "s3", "--runs", "1")
+    assert results["s3"] > 0 and results["s3-read"] > 0
+
+
 def test_grid_measures_a_cell(run_quickly):
     results = run_quickly("grid", "--runs", "0")
     assert 0 < results["worst-misses"] < 100 and results["worst-store"] >= 1 and results["worst-nodes"] == 3
