@@ -140,7 +140,9 @@ class HabitFront(contextlib.ExitStack):
         return response
 
     def forward(self, request: Request) -> Response:
-        """Keeps the Host header, which a signature covers."""
+        """Keeps the Host header, which S3's signature covers. Azurite would take its first label for the account."""
+        if self.kind == "azure":
+            del request.headers["Host"]
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.upstream.port, timeout=120)) as upstream:
             upstream.request(request.command, request.path, request.body or None, dict(request.headers))
             response = upstream.getresponse()
