@@ -269,6 +269,10 @@ static const struct zc_opt mount_rows[] = {
      "Threads per source that transfer and decrypt data. Default: one per 16 connections, from 4 "
      "to 32, but at most one per processor.",
      1, 256, .group = GROUP_TUNING},
+    {"no-resend", 0, ZC_OPT_FLAG, AT(no_resend), NULL,
+     "Let a read that later reads have overtaken wait for its timeout, instead of sending it "
+     "again.",
+     .group = GROUP_TUNING},
     {"max-file-requests", 0, ZC_OPT_UINT, AT(max_file_requests), "N",
      "Concurrent requests into which the read-ahead of one file is split. Default: a quarter of "
      "--max-connections, at least 16.",

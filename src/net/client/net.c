@@ -60,6 +60,7 @@ int zc_net_new(const struct zc_net_config *cfg, struct zc_net **out)
     pthread_mutex_init(&net->overtaking.lock, NULL);
     net->backlog = &net->own_backlog;
     net->silent = net->own_silent;
+    net->no_resend = cfg->no_resend;
     net->n_loops = n;
     net->per_loop = ZC_MAX((connections + n - 1) / n, 1u);
     net->pool_size = ZC_MAX(cfg->idle / n, net->per_loop);
@@ -87,7 +88,8 @@ struct zc_net *zc_net_for_uploads(struct zc_net *net)
     /* Long requests, such as copies, do not spread evenly, and an upload would wait behind them on a
      * full loop. The caller limits the total. */
     const struct zc_net_config cfg = {.loops = net->n_loops,
-                                      .connections = 2 * net->n_loops * net->per_loop};
+                                      .connections = 2 * net->n_loops * net->per_loop,
+                                      .no_resend = net->no_resend};
     pthread_mutex_lock(&net->lock);
     if (!net->uploads && !zc_net_stopped(net) && zc_net_new(&cfg, &net->uploads) == 0) {
         net->uploads->backlog = net->backlog;

@@ -24,6 +24,7 @@ struct zc_net_config {
     unsigned loops;       /* threads; 0 = one per core, at most 4 */
     unsigned connections; /* keep-alive connections of all loops together; 0 = 256 */
     unsigned idle;        /* connections that may stay open, if that is more than `connections` */
+    bool no_resend;       /* ignore zc_http.read */
 };
 
 int zc_net_new(const struct zc_net_config *cfg, struct zc_net **out);

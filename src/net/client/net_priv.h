@@ -151,6 +151,7 @@ struct zc_net {
     unsigned n_loops;
     unsigned per_loop;  /* connection limit of each loop */
     unsigned pool_size; /* connections that each loop keeps open; at least per_loop */
+    bool no_resend;
     atomic_bool closing;
     pthread_mutex_t lock;   /* covers `uploads` */
     struct zc_net *uploads; /* see zc_net_for_uploads; NULL until it is needed */

@@ -41,7 +41,7 @@ bool net_resend_answered(struct zc_http_priv *p, int status)
 
 void net_resend_check(struct net_loop *l, struct zc_http_priv *p)
 {
-    if (!p->req->read || p->answered || p->resent)
+    if (!p->req->read || p->answered || p->resent || l->net->no_resend)
         return;
     struct net_read read = resend_read_of(p);
     if (!net_overtaking_resends(&l->net->overtaking, &read))

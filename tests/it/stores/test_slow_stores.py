@@ -128,10 +128,12 @@ def test_a_stuck_connection_is_noticed_beside_working_ones(busy, background, sto
     assert arrivals[1] - arrivals[0] < STALL_S[store] + 2
 
 
-@pytest.mark.parametrize("store", ["s3", "gcs", "azure", "hub", "hdfs"])
-def test_an_overtaken_read_is_sent_again(busy, background, store):
+@pytest.mark.parametrize(("store", "resends"), [*((store, True) for store in ("s3", "gcs", "azure", "hub", "hdfs")),
+                                                ("s3", False)])
+def test_an_overtaken_read_is_sent_again(busy, background, store, resends):
     capacity, files = busy.capacity(Parallel), small_files("d", 4)
-    m = getattr(busy, store)({**files, "lost.jpg": bytes(77)}, capacity)("--prefetch", "off")
+    options = ["--prefetch", "off", *["--no-resend"] * (not resends)]
+    m = getattr(busy, store)({**files, "lost.jpg": bytes(77)}, capacity)(*options)
     arrivals = []
 
     def cost(request):
@@ -146,8 +148,8 @@ def test_an_overtaken_read_is_sent_again(busy, background, store):
     lost = background(duration, m.read, "lost.jpg")
     wait_for(lambda: arrivals)
     duration(m.read, *files)
-    assert lost.result() < 2.5
-    assert m.status()["backend"]["reissued"] == 1
+    assert (lost.result() < 2.5) == resends
+    assert m.status()["backend"]["reissued"] == resends
 
 
 @pytest.mark.parametrize("seconds", [FOREVER, 3], ids=["dead", "slow"])

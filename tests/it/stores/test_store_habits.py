@@ -18,6 +18,7 @@ def test_no_habit_of_the_store_stalls_an_epoch(zc, work, kind):
     files = samples(2 * CHECKPOINT_STEPS)
     habits = dataclasses.replace(UNRELIABLE, throttled=0.4, lost=0.01)  # so that a short epoch meets each
     zc.use_idle_clock()
+    del zc.daemon_env["ZCACHE_NO_RESEND"]
     with store_with(kind, f"{work}/store", files) as store, IDLE_CLOCK, \
             HabitFront(kind, store.server, work, habits, seed=1) as front:
         front.now = IDLE_CLOCK.now
