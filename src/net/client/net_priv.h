@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Internal declarations of the HTTP client, shared by net.c (the API), loop.c (the event loop),
- * sockets.c (its sockets), transfer.c (one request on one curl handle), sendfile.c (sendfile
- * uploads) and tls_buffer.c (buffered reception of TLS records).
+ * sockets.c (its sockets), transfer.c (one request on one curl handle), connect.c (silent
+ * addresses), resend.c (overtaken reads), sendfile.c (sendfile uploads) and tls_buffer.c (buffered
+ * reception of TLS records).
  *
  * A loop has no locks. Other threads communicate with it only through its message queue (`posts`);
  * all its other state belongs to its thread.
@@ -13,6 +14,7 @@
 #include "base/list.h"
 #include "net/client/backlog.h"
 #include "net/client/net.h"
+#include "net/client/overtaking.h"
 #include "net/client/system_ca.h"
 #include "net/client/timers.h"
 
@@ -24,6 +26,7 @@
 #define NET_SWEEP_NS (100 * ZC_NS_PER_MS) /* interval between checks for timeouts */
 #define NET_IDLE_MAX 128                  /* idle curl handles that a loop keeps for reuse */
 #define NET_HEADERS 24                    /* request header lines that fit without an allocation */
+#define NET_SILENT_ADDRESSES 64
 
 enum net_post_kind { NET_POST_START, NET_POST_CANCEL, NET_POST_TIMER };
 
@@ -69,6 +72,11 @@ struct zc_http_priv {
     bool cancelled;
     bool no_system_ca;   /* the system's CA bundle could not be loaded */
     bool begun;          /* curl has started to send the request */
+    bool got_dead;       /* curl has chosen a dead connection, on which nothing was sent */
+    unsigned skips;      /* for connect.c: silent addresses that were given up */
+    bool avoided;        /* for connect.c: an address was given up or left out */
+    bool restarted;      /* for connect.c: the transfer has started again after that */
+    int64_t started_ns;  /* when the request became active */
     int err;             /* reason for aborting: an error from data(), a stall or the deadline */
     int64_t progress_ns; /* time of the last progress; for a queued request, its arrival */
     int64_t excused_ns;  /* the part of the time since then that does not count as a stall */
@@ -85,6 +93,12 @@ struct zc_http_priv {
     size_t block_len;
     const char *ahead; /* the remainder of that block, which data() has already been given */
     size_t ahead_len;
+    /* For resend.c. A copy holds a reference to its original. */
+    struct zc_http_priv *original, *copy;
+    uint64_t number; /* of a read, in the order of the starts */
+    bool answered;   /* the status line has arrived */
+    bool resent;     /* the request has had its one copy */
+    bool spare;      /* the other transfer serves the request */
     struct curl_slist headers[NET_HEADERS];
     struct curl_slist *more; /* allocated instead if there are more than NET_HEADERS lines */
 };
@@ -94,6 +108,11 @@ struct net_sock {
     unsigned char in_epoll;      /* events that epoll watches */
     unsigned char wanted;        /* events that curl wants */
     struct zc_http_priv *pushes; /* the socket's request, if sendfile.c sends its body */
+    /* The request that last waited on the socket, until it ends. It is only compared. */
+    const struct zc_http_priv *request;
+    uint16_t dead_port; /* the local port, if the server has closed the idle connection; else 0 */
+    int64_t opened_ns;
+    uint64_t address; /* a hash of the server's address and port */
 };
 
 struct net_loop {
@@ -116,15 +135,23 @@ struct net_loop {
     bool batch;             /* the thread's class is SCHED_BATCH */
     struct net_sock *socks; /* indexed by descriptor */
     size_t n_socks;
+    unsigned n_dead;    /* sockets with a dead_port */
     int64_t lookups_ns; /* start of the period that `lookups` counts */
     unsigned lookups;   /* DNS lookups started in that period */
     int no_socket;      /* errno if the last socket() call failed, else 0 */
+};
+
+/* An address that has not answered a TCP handshake. A race between two loops only loses an entry. */
+struct net_silent_address {
+    _Atomic uint64_t address; /* as in struct net_sock */
+    _Atomic int64_t until_ns;
 };
 
 struct zc_net {
     unsigned n_loops;
     unsigned per_loop;  /* connection limit of each loop */
     unsigned pool_size; /* connections that each loop keeps open; at least per_loop */
+    bool no_resend;
     atomic_bool closing;
     pthread_mutex_t lock;   /* covers `uploads` */
     struct zc_net *uploads; /* see zc_net_for_uploads; NULL until it is needed */
@@ -132,12 +159,22 @@ struct zc_net {
     /* Points to own_backlog, or to that of the client whose uploads this one sends. */
     struct net_backlog *backlog;
     struct net_backlog own_backlog;
+    struct net_silent_address *silent; /* shared like `backlog` */
+    struct net_silent_address own_silent[NET_SILENT_ADDRESSES];
+    struct net_overtaking overtaking;
     struct net_loop loops[];
 };
 
 static inline int64_t net_stall_ns(const struct zc_http *req)
 {
     return req->stall_ns ? req->stall_ns : 15 * ZC_NS_PER_S;
+}
+
+/* Returns the rest of an active request's connect timeout, which may be negative. */
+static inline int64_t net_connect_left_ns(const struct zc_http_priv *p)
+{
+    int64_t timeout_ns = p->req->connect_timeout_ns ? p->req->connect_timeout_ns : 10 * ZC_NS_PER_S;
+    return p->started_ns + timeout_ns - p->loop->now_ns;
 }
 
 /* Returns an active request's wait for its next progress. */
@@ -172,13 +209,33 @@ int64_t net_loop_starved_ns(struct net_loop *l);
 
 /* sockets.c */
 /* curl callbacks that open a socket, close it, and set the events that curl waits for. */
-curl_socket_t net_socket_open(void *loop, curlsocktype purpose, struct curl_sockaddr *addr);
+curl_socket_t net_socket_open(void *easy, curlsocktype purpose, struct curl_sockaddr *addr);
 int net_socket_close(void *loop, curl_socket_t fd);
 int net_socket_wanted(CURL *curl, curl_socket_t fd, int what, void *loop, void *unused);
 /* Passes a socket's epoll event on to curl. */
 void net_socket_event(struct net_loop *l, const struct epoll_event *ev);
-/* Clears all references from the loop's sockets to a finished request. */
+/* Returns true if the server has closed the idle connection that has this local port. */
+bool net_socket_is_dead(const struct net_loop *l, int own_port);
+/* Clears all references from the loop's sockets to a finished request, whose connection is idle from
+ * now on. */
 void net_sockets_forget(struct net_loop *l, const struct zc_http_priv *p);
+
+/* connect.c */
+/* Makes curl take the host's next address if the TCP handshake of an active request has failed, or
+ * has had no answer. */
+void net_connect_check(struct net_loop *l, struct zc_http_priv *p);
+/* Returns true if the request is not to connect to this address, because it was silent recently. */
+bool net_connect_avoids(struct zc_http_priv *p, uint64_t address);
+/* Returns true if a transfer that curl has ended must be restarted, because no other address worked. */
+bool net_connect_starts_again(struct zc_http_priv *p, CURLcode result);
+
+/* resend.c */
+/* Queues a copy of an active read if later reads have overtaken it. */
+void net_resend_check(struct net_loop *l, struct zc_http_priv *p);
+/* Notes a status line. Returns false if the response is not the one that serves the request. */
+bool net_resend_answered(struct zc_http_priv *p, int status);
+/* Returns the request's other transfer, or NULL if it has none any more. */
+struct zc_http_priv *net_resend_rival(const struct zc_http_priv *p);
 
 /* sendfile.c */
 /* Returns true if the request's body is to be sent with sendfile. */
@@ -206,9 +263,13 @@ bool net_tls_buffer_drain(struct net_loop *l);
 /* Adds the request to curl. Returns 0 or -errno; after an error the caller must still call the
  * request's done(). */
 int net_transfer_start(struct net_loop *l, struct zc_http_priv *p);
+/* Starts a transfer again that has got no working connection. Returns false if curl refuses. */
+bool net_transfer_restart(struct net_loop *l, struct zc_http_priv *p);
 /* Removes the request from curl. `result` is curl's result code. Returns the error code for
  * done(). */
 int net_transfer_end(struct net_loop *l, struct zc_http_priv *p, CURLcode result);
+/* Removes a transfer from curl, and leaves its request as it is. */
+void net_transfer_remove(struct net_loop *l, struct zc_http_priv *p, CURLcode result);
 struct net_easy *net_easy_new(struct net_loop *l);
 void net_easy_free(struct net_easy *e);
 void net_priv_unref(struct zc_http_priv *p);

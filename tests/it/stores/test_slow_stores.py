@@ -128,6 +128,30 @@ def test_a_stuck_connection_is_noticed_beside_working_ones(busy, background, sto
     assert arrivals[1] - arrivals[0] < STALL_S[store] + 2
 
 
+@pytest.mark.parametrize(("store", "resends"), [*((store, True) for store in ("s3", "gcs", "azure", "hub", "hdfs")),
+                                                ("s3", False)])
+def test_an_overtaken_read_is_sent_again(busy, background, store, resends):
+    capacity, files = busy.capacity(Parallel), small_files("d", 4)
+    options = ["--prefetch", "off", *["--no-resend"] * (not resends)]
+    m = getattr(busy, store)({**files, "lost.jpg": bytes(77)}, capacity)(*options)
+    arrivals = []
+
+    def cost(request):
+        if request.command == "GET" and ("lost" in request.path or "length=77" in request.path):
+            arrivals.append(request.path)
+            return FOREVER if len(arrivals) == 1 else 0.2
+        return 0.2
+
+    os.listdir(m)
+    os.listdir(m.join("d"))
+    capacity.cost = cost
+    lost = background(duration, m.read, "lost.jpg")
+    wait_for(lambda: arrivals)
+    duration(m.read, *files)
+    assert (lost.result() < 2.5) == resends
+    assert m.status()["backend"]["reissued"] == resends
+
+
 @pytest.mark.parametrize("seconds", [FOREVER, 3], ids=["dead", "slow"])
 def test_reads_avoid_a_sick_datanode(busy, seconds):
     sick, *healthy = busy.capacity(), busy.capacity(Parallel), busy.capacity(Parallel)
@@ -138,6 +162,16 @@ def test_reads_avoid_a_sick_datanode(busy, seconds):
     took = duration(warm, m)
     print(took, sick.requests)
     assert took < 15
+
+
+@pytest.mark.parametrize(("datanodes", "seconds"), [(1, 14), (2, 19), (3, 14), (3, 24), (6, 14)])
+def test_a_read_succeeds_if_all_datanodes_are_slow(busy, datanodes, seconds):
+    capacities, files = [busy.capacity(Parallel) for _ in range(datanodes)], small_files("d", 1)
+    m = busy.hdfs(files, *capacities)()
+    for capacity in capacities:
+        capacity.cost = lambda _: seconds
+    assert {path: m.read(path) for path in files} == files
+    assert sum(capacity.requests for capacity in capacities) <= 5
 
 
 @pytest.mark.parametrize(("store", "latency"), [("s3", 0.3), ("s3", 2), ("s3", 6), ("hdfs", 0.3), ("hdfs", 1.5)])
