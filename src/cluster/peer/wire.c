@@ -60,6 +60,7 @@ static const struct param {
     {"prio", PARAM_PRIO},
     {"node", PARAM_NODE},
     {"principal", PARAM_NUMBER, FIELD(principal)},
+    {"lacks", PARAM_NUMBER, FIELD(lacks)},
 };
 
 static const char *const reaches[] = {
@@ -165,6 +166,8 @@ void peer_request_target(const struct peer_request *r, struct zc_buf *b)
     }
     if (r->principal)
         zc_buf_addf(b, "&principal=%llu", (unsigned long long)r->principal);
+    if (r->lacks)
+        zc_buf_addf(b, "&lacks=%llu", (unsigned long long)r->lacks);
     if (r->has_node) {
         char hex[ZC_DIGEST_HEX + 1];
         zc_digest_hex(hex, zc_digest_load(r->node));
