@@ -176,13 +176,18 @@ static bool meta_stores_mode(const struct s3_meta *m)
 }
 
 /* The mode is octal with a leading zero, and has no set-ID bits. */
-static void meta_set_mode(struct s3_meta *m, unsigned mode)
+static void meta_set_mode(struct s3_meta *m, const struct zc_set *set)
 {
     const char *stored = s3_meta_value(m, META_MODE);
+    unsigned mode = set->mode & 0777;
     snprintf(m->mode, sizeof(m->mode), "0%o", S_IFREG | mode);
+    /* An exclusive create has stored an empty object with this mode. */
+    bool has_it = stored && strcmp(stored, m->mode) == 0;
+    if (set->made && stored && !has_it)
+        return;
     /* The usual mode is stored only by a copy, in case the store merges the old metadata. */
     bool needed = mode != 0644 || (stored && s3_write_prefers_copy(m->call.req));
-    bool stores = meta_stores_mode(m) || (stored && strcmp(stored, m->mode) == 0);
+    bool stores = meta_stores_mode(m) || (has_it && !set->made);
     meta_drop(m, META_MODE, NULL);
     if (needed && stores)
         m->more[m->n++] = (struct s3_sign_header){META_MODE, m->mode};
@@ -191,8 +196,8 @@ static void meta_set_mode(struct s3_meta *m, unsigned mode)
 /* Adds the mode and mtime that an application has set, in a form that both s3fs and rclone read. */
 static void meta_add_attributes(struct s3_meta *m, const struct zc_set *set)
 {
-    if (set->mode_set && !(set->made && s3_meta_value(m, META_MODE)))
-        meta_set_mode(m, set->mode & 0777);
+    if (set->mode_set)
+        meta_set_mode(m, set);
     if (set->mtime_set && set->mtime_ns >= 0) {
         meta_drop(m, META_MTIME, NULL);
         snprintf(m->mtime, sizeof(m->mtime), "%lld.%09lld",
@@ -324,8 +329,10 @@ static bool meta_is_reproducible(const struct s3_meta *m)
 static void meta_head_done(struct s3_call *c, int err)
 {
     struct s3_meta *m = meta_of(c);
-    if (err == 0)
+    if (err == 0) {
         strcpy(m->etag, c->response.etag);
+        m->modified_ns = c->response.modified_ns;
+    }
     /* An old version would keep its storage, and with it any legal hold or retention period. */
     if (c->req->same_bytes && (m->protected || c->response.versioned || err == -EACCES)) {
         meta_end(m, zc_error_set(&c->message, -ENOTSUP, "a rewrite would not preserve the object"));

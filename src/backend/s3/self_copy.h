@@ -22,7 +22,7 @@ struct s3_self_copy {
     bool emptied;
 
     /* --- private --- */
-    char *source; /* the value of x-amz-copy-source */
+    char *source, *missing; /* the values of x-amz-copy-source for the copy and for the trial */
     struct s3_sign_header *headers;
     bool is_trial;
 };

@@ -57,12 +57,22 @@ static bool connect_has_host_name(const char *url)
            inet_pton(AF_INET6, u.host, &address) != 1;
 }
 
+/* With IPv4 and IPv6, curl tries both at once, and a lost handshake may be the only one that could
+ * succeed. */
+static bool connect_is_sole_attempt(const struct zc_http_priv *p)
+{
+    unsigned attempts = 0;
+    for (const struct net_sock *s = p->loop->socks; s < p->loop->socks + p->loop->n_socks; s++)
+        attempts += s->request == p && s->wanted;
+    return attempts == 1;
+}
+
 static bool connect_skips(const struct zc_http_priv *p, const struct net_sock *s)
 {
     return s->ours && !p->restarted && p->skips < CONNECT_SKIPS &&
            p->loop->now_ns - s->opened_ns >= CONNECT_SILENCE_NS &&
            net_connect_left_ns(p) >= CONNECT_SILENCE_NS && connect_is_unanswered(p->fd) &&
-           connect_has_host_name(p->req->url);
+           connect_has_host_name(p->req->url) && connect_is_sole_attempt(p);
 }
 
 void net_connect_check(struct net_loop *l, struct zc_http_priv *p)

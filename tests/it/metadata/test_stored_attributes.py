@@ -19,8 +19,8 @@ THEN = 1_600_000_000
 SMALL, LARGE = 100_000, 16 * MIB + 1
 
 
-def create(path, data, mode, explicitly=False):
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
+def create(path, data, mode, explicitly=False, flags=os.O_TRUNC):
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | flags, mode), "wb") as file:
         if explicitly:
             os.fchmod(file.fileno(), mode)
         file.write(data)
@@ -65,6 +65,13 @@ def test_copying_tools_and_a_later_chmod_send_the_bytes_once(bucket, work, optio
 
 
 @on_versitygw
+def test_touch_uploads_the_file_so_that_its_last_modified_time_advances(bucket):
+    bucket.put("f", make_bytes(SMALL, 1))
+    os.utime(bucket.mount().join("f"), (2 * THEN, 2 * THEN))
+    assert bucket.stored_keys() == ["f"] and not bucket.keys_of("CopyObject")
+
+
+@on_versitygw
 def test_a_chmod_keeps_the_version_and_properties_of_an_object(bucket):
     where = {"Bucket": bucket.name, "Key": "f"}
     bucket.put("f", make_bytes(SMALL, 1), Metadata={"owner": "me"}, ContentType="a/b", Tagging="team=x")
@@ -77,10 +84,9 @@ def test_a_chmod_keeps_the_version_and_properties_of_an_object(bucket):
 
 
 @on_versitygw
-@pytest.mark.parametrize(("rejection", "uploads"), [(BUSY, 1), (Rejection(0), 1), (DENIED, 2),
-                                                    (Rejection(501, "NotImplemented"), 2)])
+@pytest.mark.parametrize("rejection", [BUSY, Rejection(0), DENIED, Rejection(501, "NotImplemented")])
 @pytest.mark.parametrize("number", [pytest.param(1, id="trial", marks=pytest.mark.nightly), pytest.param(2, id="copy")])
-def test_a_failed_copy_is_retried_or_replaced_by_an_upload(bucket, rejection, uploads, number):
+def test_a_failed_copy_is_replaced_by_an_upload(bucket, rejection, number):
     m, data, copies = bucket.mount(), make_bytes(SMALL, 1), []
 
     def reject(request):
@@ -90,7 +96,7 @@ def test_a_failed_copy_is_retried_or_replaced_by_an_upload(bucket, rejection, up
     write_file(m.join("f"), data)
     bucket.proxy.filter = reject
     os.chmod(m.join("f"), 0o750)
-    assert bucket.stored_keys() == ["f"] * uploads
+    assert bucket.stored_keys() == ["f", "f"]
     assert bucket.metadata("f")["mode"] == "0100750" and bucket.contents() == {"f": data}
 
 
@@ -99,7 +105,7 @@ class CopyingStore(WriteStore):
 
     def __init__(self, copies):
         super().__init__()
-        self.copies, self.during_copy = copies, lambda: None
+        self.copies, self.copied, self.during_copy = copies, 0, lambda: None
 
     def on_copy(self, request):
         if self.copies == "as an upload":
@@ -110,6 +116,9 @@ class CopyingStore(WriteStore):
         self.during_copy()
         if self.copies == "conditionally":
             self.check_destination("copy", request)
+        if not request.headers["x-amz-copy-source"].endswith("/" + request.key):
+            raise Refusal(404, "NoSuchKey")
+        self.copied += 1
         etag = self.create(request.key, data, headers_of(request.headers, COPIED))
         return request.send(200, f"<CopyObjectResult><ETag>{etag}</ETag></CopyObjectResult>".encode())
 
@@ -123,6 +132,7 @@ def test_a_chmod_loses_no_bytes_however_the_store_copies(zc, copies):
         write_file(m.join("f"), ours)
         os.chmod(m.join("f"), 0o750)
         assert store.contents() == {"f": ours} and store.properties["f"]["x-amz-meta-mode"] == "0100750"
+        assert store.copied == (copies == "conditionally")
         store.during_copy = lambda: store.create("f", theirs, {})
         store.before = lambda kind, _: kind == "put" and store.create("f", theirs, {})
         os.chmod(m.join("f"), 0o700)
@@ -131,10 +141,11 @@ def test_a_chmod_loses_no_bytes_however_the_store_copies(zc, copies):
 
 
 @on_versitygw
-@pytest.mark.parametrize("explicitly", [False, True], ids=["open", "fchmod"])
-def test_a_large_object_keeps_no_earlier_mode(bucket, explicitly):
+@pytest.mark.parametrize(("explicitly", "flags"), [(False, os.O_TRUNC), (True, os.O_TRUNC), (False, os.O_EXCL)],
+                         ids=["open", "fchmod", "exclusive"])
+def test_a_large_object_keeps_no_earlier_mode(bucket, explicitly, flags):
     m = bucket.mount()
-    create(m.join("f"), bytes(LARGE), 0o600, explicitly)
+    create(m.join("f"), bytes(LARGE), 0o600, explicitly, flags)
     os.chmod(m.join("f"), 0o644)
     assert "mode" not in bucket.metadata("f") and not bucket.keys_of("CopyObject", "UploadPartCopy")
 

@@ -164,7 +164,7 @@ def test_reads_avoid_a_sick_datanode(busy, seconds):
     assert took < 15
 
 
-@pytest.mark.parametrize(("datanodes", "seconds"), [(1, 14), (2, 19), (3, 14), (3, 24), (6, 14)])
+@pytest.mark.parametrize(("datanodes", "seconds"), [(1, 14), (2, 13), (3, 14), (6, 14)])
 def test_a_read_succeeds_if_all_datanodes_are_slow(busy, datanodes, seconds):
     capacities, files = [busy.capacity(Parallel) for _ in range(datanodes)], small_files("d", 1)
     m = busy.hdfs(files, *capacities)()

@@ -147,7 +147,7 @@ bool entry_is_owned(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* Records in a cluster whether this node owns the file of a miss. */
 void span_note_owner(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* Returns true if nearly all recent misses in the source of d were files that this node owns. */
-bool span_reads_own_files(const struct vfs_dir *d);
+bool prefetch_reads_own_files(const struct vfs_dir *d);
 /* Returns the key of a span's tally, which is the same on all nodes. */
 uint64_t span_key(const struct vfs_dir *d, enum span_type type, uint32_t first, uint32_t rows);
 /* Changes a tally, in the cluster if there is one. */
@@ -167,8 +167,8 @@ void large_share(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 bool sample_counts_as_opened(struct vfs_dir *d);
 /* Prefetches the directories of a run like the inode `example`. */
 void sibling_prefetch_run(struct zc_vfs *v, const struct engine_run *run, uint64_t example);
-/* Records in its parent that the directory was opened, and so on upward. */
-void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss);
+/* Returns the bytes that were read below the directory with the inode `example`. */
+uint64_t sample_bytes(struct zc_vfs *v, uint64_t example);
 /* Records that a file was needed which the prefetch of d had omitted. A job may read the labels of
  * all samples before their images, and a directory counts as opened only once. */
 void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d);

@@ -196,8 +196,7 @@ static void sibling_listed(struct vfs_wait *w, int err)
     free(s);
 }
 
-/* Returns the bytes that were read below the directory with the inode `example`. */
-static uint64_t sample_bytes(struct zc_vfs *v, uint64_t example)
+uint64_t sample_bytes(struct zc_vfs *v, uint64_t example)
 {
     struct vfs_dir *d = vfs_dir_of_node(v, example);
     if (!d)
@@ -238,34 +237,6 @@ void sibling_prefetch_run(struct zc_vfs *v, const struct engine_run *run, uint64
     }
     if (i < run->to)
         prefetch_defer(d, i, run->to);
-}
-
-void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss)
-{
-    uint32_t index = 0;
-    struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
-    struct engine_run run = {.d = parent, .bytes = RUN_BYTES};
-    if (!parent)
-        return;
-    pthread_mutex_lock(&parent->lock);
-    struct open_event e = group_note(parent, index, miss);
-    bool opens_parent = sample_note(v, parent, index);
-    /* The reader has only begun this directory, so it becomes the example of the next batch. */
-    uint64_t example = vfs_node(parent->id, parent->example ? parent->example - 1 : index);
-    if (e.trigger == TRIGGER_EARLY && !parent->example)
-        e.trigger = TRIGGER_NONE;
-    if (e.trigger == TRIGGER_GROUP || e.trigger == TRIGGER_FOLLOWING || !parent->example)
-        parent->example = index + 1;
-    pthread_mutex_unlock(&parent->lock);
-    if (e.passed)
-        feedback_note_passed(v, parent, e.passed * sample_bytes(v, example));
-    if (!stride_prefetch(v, parent, &e, example) && group_prefetch(v, &e, &run)) {
-        run.bytes /= GROUP;
-        sibling_prefetch_run(v, &run, example);
-    }
-    if (opens_parent)
-        sibling_note_dir(v, parent, miss || e.group_missed);
-    vfs_dir_unpin(v, parent);
 }
 
 void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d)
