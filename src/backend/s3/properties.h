@@ -28,7 +28,7 @@ struct s3_meta {
     size_t n;
     char mark_there[ZC_MARK_BYTES];
     char etag[ZC_VERSION_MAX + 1]; /* from the HEAD of s3_meta_start; "" without one */
-    int64_t modified_ns; /* likewise */
+    int64_t modified_ns;           /* likewise */
     struct zc_buf about;           /* set by s3_meta_look: the metadata for readers, as lines */
 
     /* --- private --- */

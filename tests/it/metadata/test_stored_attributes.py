@@ -128,16 +128,17 @@ def test_a_chmod_loses_no_bytes_however_the_store_copies(zc, copies):
     """Another client replaces the object during the second chmod."""
     ours, theirs = make_bytes(SMALL, 1), make_bytes(SMALL, 2)
     with CopyingStore(copies) as store:
+        store.create("other", b"x", {})  # a store that has shown only one ETag may have its ETags distrusted
         m = zc.mount("s3://bucket", "--writable", server=store)
         write_file(m.join("f"), ours)
         os.chmod(m.join("f"), 0o750)
-        assert store.contents() == {"f": ours} and store.properties["f"]["x-amz-meta-mode"] == "0100750"
+        assert store.contents()["f"] == ours and store.properties["f"]["x-amz-meta-mode"] == "0100750"
         assert store.copied == (copies == "conditionally")
         store.during_copy = lambda: store.create("f", theirs, {})
         store.before = lambda kind, _: kind == "put" and store.create("f", theirs, {})
         os.chmod(m.join("f"), 0o700)
         assert m.umount().returncode == 0
-        assert store.contents() == {"f": theirs}
+        assert store.contents()["f"] == theirs
 
 
 @on_versitygw
