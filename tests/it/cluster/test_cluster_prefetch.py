@@ -152,6 +152,21 @@ def test_readers_without_a_share_get_only_their_files_from_warm_nodes(site):
     assert site.run(site.start(2, "--no-share"), divide(keys, 2)).between <= 1.05
 
 
+def test_a_lone_reader_prefetches_from_warm_nodes(site):
+    keys = fill(site, data_set(640, 320))
+    site.zc.ok("warm", "--cluster", site.start(2)[0].path)
+    (reader,) = site.start(1)
+    site.run([reader], divide(keys, 1))
+    assert reader.status()["vfs"]["prefetched"] >= 0.75 * len(keys)
+
+
+def test_a_reader_without_a_share_prefetches_for_itself_if_the_owners_are_full(site):
+    old, keys = fill(site, data_set(96, 96, 256 << 10, "old")), fill(site, data_set(320, 320, 64 << 10))
+    owners = site.start(2, "--cache-size", "8MiB")
+    site.run(owners, divide(old * 2, 2), workers=48)
+    assert site.run(site.start(1, "--no-share"), divide(keys, 1)).misses <= 0.2
+
+
 def test_prefetch_replaces_the_last_jobs_data(site):
     old, keys = fill(site, data_set(640, 640, 256 << 10, "old")), fill(site, data_set(1280, 320))
     mounts = site.start(4, "--cache-size", "32MiB", "--abandon-after", "1")

@@ -91,6 +91,11 @@ static inline bool size_is_large(const struct zc_vfs *v, uint64_t size)
     return size > zc_fetch_chunk_size(v->fetch);
 }
 
+static inline bool prefetch_reads_alone(const struct zc_vfs *v)
+{
+    return v->cfg.reads_alone && v->cfg.reads_alone(v->cfg.part.user);
+}
+
 static inline uint64_t entry_kind(const struct vfs_dir *d, uint32_t index)
 {
     zc_assert_locked(&d->lock);

@@ -103,7 +103,7 @@ static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uin
                           .v = v,
                           .run = {.d = d,
                                   .bytes = run->bytes,
-                                  .in_order = run->in_order,
+                                  .for_reader = run->for_reader,
                                   .imminent = run->imminent,
                                   .depth = run->depth + 1,
                                   .limited = run->limited},
@@ -252,7 +252,7 @@ void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d)
         seen = parent->groups[index / GROUP].seen;
         siblings = seen | parent->groups[index / GROUP].unread;
     }
-    run.in_order = !feedback_jumps(&parent->feedback);
+    run.for_reader = !feedback_jumps(&parent->feedback);
     bool is_sample = parent->n <= GROUP;
     uint64_t kinds = parent->feedback.kinds;
     pthread_mutex_unlock(&parent->lock);

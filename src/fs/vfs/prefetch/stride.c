@@ -222,7 +222,7 @@ bool stride_prefetch(struct zc_vfs *v, struct vfs_dir *d, const struct open_even
     struct stride_walk w = {.run = {.d = d,
                                     .from = e->index + 1,
                                     .bytes = example ? RUN_BYTES / GROUP : RUN_BYTES,
-                                    .in_order = true,
+                                    .for_reader = true,
                                     .imminent = true,
                                     .limited = true},
                             .again = e->evicted,

@@ -315,6 +315,18 @@ static void test_server_does_not_offer_the_owner_what_it_awaits(void **state)
     assert_int_equal(to_other, 307);
 }
 
+/* A request to a holder shows that other nodes are reading. One to a previous owner does not. */
+static void test_server_notices_other_readers(void **state)
+{
+    struct pt_world *w = *state;
+    assert_int_equal(
+        ask_target(w, "/v1/data?source=a&path=b&version=v&size=9&off=0&len=1&reach=held"), 404);
+    assert_false(zc_peer_is_asked(w->peer));
+    assert_int_equal(
+        ask_target(w, "/v1/data?source=a&path=b&version=v&size=9&off=0&len=1&reach=coming"), 404);
+    assert_true(zc_peer_is_asked(w->peer));
+}
+
 static bool keep_headers(struct peer_attempt *a)
 {
     return true;
@@ -410,6 +422,7 @@ int main(void)
         PT_TEST(test_server_flooded),
         PT_TEST(test_server_strangers),
         PT_TEST(test_server_does_not_offer_the_owner_what_it_awaits),
+        PT_TEST(test_server_notices_other_readers),
         PT_TEST(test_server_reports_its_intake),
         PT_TEST(test_server_bodies),
         PT_TEST(test_server_keeps_tallies),

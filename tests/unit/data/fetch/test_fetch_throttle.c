@@ -263,8 +263,9 @@ static void prefetch_for_peers_pays_unless_they_are_as_slow_as_the_store(void **
         reads(&t, &now_ns, THROTTLE_PEER, cases[i].peer_ms, 1, FILE_BYTES);
         if (fetch_throttle_helps_peers(&t, 20 * ZC_NS_PER_MS) != cases[i].helps)
             fail_msg("%s", cases[i].name);
+        /* Without prefetch, no further read from a peer may come to refute the evidence. */
         for (unsigned round = 0; round < 2; round++)
-            reads(&t, &now_ns, THROTTLE_PEER, 1, 1, FILE_BYTES);
+            reads(&t, &now_ns, THROTTLE_STORE, cases[i].store_ms, 1, FILE_BYTES);
         assert_true(fetch_throttle_helps_peers(&t, 20 * ZC_NS_PER_MS));
         fetch_throttle_free(&t);
     }
