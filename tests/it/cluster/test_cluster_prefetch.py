@@ -149,7 +149,10 @@ def test_the_workers_of_a_lone_reader_in_listing_order_are_prefetched(site, opti
 def test_readers_without_a_share_get_only_their_files_from_warm_nodes(site):
     keys = fill(site, data_set(640, 320))
     site.zc.ok("warm", "--cluster", site.start(2)[0].path)
-    assert site.run(site.start(2, "--no-share"), divide(keys, 2)).between <= 1.05
+    readers = site.start(2, "--no-share")
+    assert site.run(readers, divide(keys, 2)).between <= 1.05
+    site.zc.ok("warm", readers[0].path)
+    assert site.run(readers[:1], divide(keys, 1)).between == 0
 
 
 def test_a_lone_reader_prefetches_from_warm_nodes(site):
@@ -309,6 +312,15 @@ def test_a_rank_in_listing_order_is_prefetched_again_after_evictions(site, zc):
         let_timers_run(0.002)
     downloads = sum(site.store.count(key=key) for key in keys)
     assert misses < downloads / 2  # A full cache has little space for prefetch.
+
+
+def test_a_drained_node_leaves_its_prefetched_files_to_the_others(site):
+    keys, mounts = fill(site, data_set(640, 640)), site.start(3)
+    shares = divide(keys, 3)
+    site.run(mounts, [shares[0], shares[1][:40], shares[2][:40]])
+    site.zc.ok("umount", "--drain", site.mounts.pop(0).path)
+    site.run(site.mounts, [share[40:] for share in shares[1:]])
+    assert site.store.sent <= 1.02 * len(keys) * SIZE
 
 
 def test_prefetch_stops_with_the_job(site):
