@@ -43,6 +43,8 @@ static void self_copy_responded(struct s3_call *c, int err)
         p->done(p, err);
     } else if (zc_error_is_retryable(err)) { /* a store may fail only its copies */
         c->req->lost |= !p->is_trial && s3_result_is_lost(c, err);
+        if (err == -ETIMEDOUT) /* each further file would wait as long */
+            atomic_store(&c->s3->self_copies, ZC_S3_REFUSED);
         p->done(p, -ENOTSUP);
     } else if (p->is_trial && c->http.status == 412) {
         int unknown = ZC_S3_UNKNOWN;
