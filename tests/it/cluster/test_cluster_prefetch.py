@@ -318,7 +318,7 @@ def test_a_drained_node_leaves_its_prefetched_files_to_the_others(site):
     keys, mounts = fill(site, data_set(640, 640)), site.start(3)
     shares = divide(keys, 3)
     site.run(mounts, [shares[0], shares[1][:40], shares[2][:40]])
-    site.zc.ok("umount", "--drain", site.mounts.pop(0).path)
+    assert site.mounts.pop(0).umount("--drain").returncode == 0
     site.run(site.mounts, [share[40:] for share in shares[1:]])
     assert site.store.sent <= 1.02 * len(keys) * SIZE
 

@@ -131,10 +131,10 @@ static bool history_repeats(const struct history *h, size_t at, size_t period, s
 static bool history_find_pattern(const struct history *h, bool jumps, struct stride_walk *w)
 {
     for (size_t period = 2; (GROUP_FILES - 1) * period < h->n; period++) {
-        /* Random opens form short patterns by chance. */
-        size_t length = jumps ? ZC_MAX(period, (size_t)GROUP) : period;
-        for (size_t at = period; at + period + length < h->n; at += period) {
-            if (!history_repeats(h, at, period, length))
+        for (size_t at = period; at + 2 * period < h->n; at += period) {
+            /* Random opens form short patterns by chance, and so do those with missing periods. */
+            size_t length = jumps || at > period ? ZC_MAX(period, (size_t)GROUP) : period;
+            if (at + period + length >= h->n || !history_repeats(h, at, period, length))
                 continue;
             w->period = (uint32_t)period;
             for (size_t i = 0; i < period; i++)
