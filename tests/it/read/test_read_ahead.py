@@ -8,11 +8,11 @@ import random
 import select
 import signal
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from servers.oddstore import OddStore, Pattern
+from support.idle_clock import let_timers_run
 from support.loopback import Nodes
 from support.zcache import wait_for
 
@@ -241,19 +241,16 @@ def test_each_download_in_place_of_a_stalled_node_is_counted(zc, idle_clock):
         assert len(objects) < store.sent / 20_000 <= len(objects) + direct
 
 
-def test_a_pause_between_epochs_does_not_make_a_node_prefetch_everything(zc):
-    """The other node resumes reading too, so files that it owns would mostly cross the network in vain."""
-    mine, theirs = [f"a/{i:03}" for i in range(128)], [f"b/{i}/0" for i in range(24)]
-    with Store({name: name.encode() * 4000 for name in mine + theirs}) as store:
+@pytest.mark.parametrize(("pause", "reads_alone"), [(1.5, False), pytest.param(12, True, marks=pytest.mark.nightly)])
+def test_a_pause_between_epochs_does_not_make_a_node_prefetch_everything(zc, idle_clock, pause, reads_alone):
+    """After a short pause the other node resumes too, so copies of its files would mostly cross the network in vain."""
+    names = [f"{i:03}" for i in range(128)]
+    with Store({name: name.encode() * 4000 for name in names}) as store:
         m, other = start(zc, store, 2)
-        for name in theirs:
+        for name in names:
             other.read(name)
-        time.sleep(1.5)
-        # Backward and without a stride, so that all 112 other files are candidates. It owns a random half.
-        for group in range(4):
-            for i in (30 - group, 17, 9, 0):
-                m.read(mine[32 * group + i])
-        wait_for(lambda: prefetched(m) >= len(mine) // 5)
-        counts = []
-        wait_for(lambda: counts.append(prefetched(m)) or counts[-2:] == [counts[-1]] * 2, step=0.3)
-        assert counts[-1] <= 0.7 * len(mine)
+        let_timers_run(pause)
+        for name in random.Random(1).sample(names, len(names) // 2):
+            m.read(name)
+        let_timers_run(0.3)
+        assert (prefetched(m) > 0) == reads_alone
