@@ -57,19 +57,45 @@ static int object_locate(struct fetch_object *o, uint32_t c, uint64_t off, size_
     return present ? 0 : -EAGAIN;
 }
 
-/* Unpins a chunk's memory after a range of it was read. */
+/* Notes that a range of a chunk's memory is being read. */
 static void object_consume(struct fetch_object *o, uint32_t c, uint64_t off, size_t len)
 {
     struct fetch_chunk *ch = fetch_chunk(o, c);
     pthread_mutex_lock(&o->lock);
-    ch->mem_pins--;
     ch->uncollected = false;
     ch->unread &= ~object_read_past(o, fetch_mask(o, c, off, len), off + len);
     o->mem_ns = zc_now_ns();
+    pthread_mutex_unlock(&o->lock);
+}
+
+void zc_object_release_memory(struct zc_object *via, uint64_t off)
+{
+    struct fetch_object *o = via->shared;
+    struct fetch_chunk *ch = fetch_chunk(o, (uint32_t)(off / o->fetch->cfg.chunk_size));
+    pthread_mutex_lock(&o->lock);
+    ch->mem_pins--;
     bool consumed = !ch->unread;
     pthread_mutex_unlock(&o->lock);
     if (consumed) /* otherwise nothing can be freed, and the search covers the whole pool */
         fetch_mem_run_waiters(o->fetch);
+}
+
+const void *zc_object_hold_memory(struct zc_object *via, uint64_t off, size_t len)
+{
+    struct fetch_object *o = via->shared;
+    uint32_t c = (uint32_t)(off / o->fetch->cfg.chunk_size);
+    uint64_t in = off % o->fetch->cfg.chunk_size;
+    uint8_t *mem = NULL;
+    size_t found = len;
+    if (!len || in + len > fetch_chunk_len(o, c) || (fetch_object_complete(o) && !o->offloaded) ||
+        object_locate(o, c, off, &found, &mem) < 0 || !mem)
+        return NULL;
+    if (found < len) {
+        zc_object_release_memory(via, off);
+        return NULL;
+    }
+    object_consume(o, c, off, len);
+    return mem + in;
 }
 
 /* Reads the first bytes of a range, at most to the end of their chunk. */
@@ -92,6 +118,7 @@ static ssize_t object_read_chunk(struct zc_object *via, uint8_t *buf, uint64_t o
         return n > 0 ? n : fetch_chunk_lost(o, c, err);
     memcpy(buf, mem + in, len);
     object_consume(o, c, off, len);
+    zc_object_release_memory(via, off);
     return (ssize_t)len;
 }
 

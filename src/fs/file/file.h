@@ -137,7 +137,8 @@ int zc_file_release(struct zc_files *fs, uint64_t handle);
 struct zc_file_bytes {
     size_t len; /* shorter than the request only at the end of the file */
     uint64_t off;
-    int fd; /* a local file with the data at `off`, or -1 if zc_file_copy must be used */
+    int fd;           /* a local file with the data at `off`, or -1 */
+    const void *data; /* the data in memory, or NULL; zc_file_copy works without either */
     void *from;
     int (*copy)(const struct zc_file_bytes *b, void *buf, size_t len); /* private */
 };

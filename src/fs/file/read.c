@@ -6,6 +6,7 @@
 #include "fs/vfs/view.h"
 
 #include <errno.h>
+#include <string.h>
 #include <unistd.h>
 
 struct reader {
@@ -78,6 +79,10 @@ static void read_release_file(struct reader *c)
 static int read_copy(const struct zc_file_bytes *b, void *buf, size_t len)
 {
     struct reader *c = b->from;
+    if (b->data) {
+        memcpy(buf, b->data, len);
+        return 0;
+    }
     read_release_file(c);
     uint64_t end = ZC_MIN(c->gap.to, b->off + len);
     ssize_t n = c->f ? pread(zc_staged_fd(c->f), buf, len, (off_t)b->off) : (ssize_t)len;
@@ -119,6 +124,10 @@ static int read_answer(struct reader *c)
     size_t len = c->off < size ? (size_t)ZC_MIN((uint64_t)c->len, size - c->off) : 0;
     struct zc_file_bytes b = {
         .len = len, .off = c->off, .fd = read_fd(c, len), .from = c, .copy = read_copy};
+    if (b.fd < 0 && !c->f) {
+        read_release_file(c);
+        b.data = zc_object_hold_memory(c->gap.o, c->off, len);
+    }
     struct zc_disk_op op;
     if (b.fd >= 0)
         zc_disk_begin(c->h->fs->cfg.fetch, ZC_DISK_READ, true, &op);
@@ -126,6 +135,8 @@ static int read_answer(struct reader *c)
     if (b.fd >= 0)
         zc_disk_end(c->h->fs->cfg.fetch, &op, len);
     read_release_file(c);
+    if (b.data)
+        zc_object_release_memory(c->gap.o, c->off);
     if (r == 0 && c->pages && b.fd >= 0)
         zc_object_note_paged(c->gap.o, c->off, len, kernel_reads_next_open(c->h));
     if (r == 0 && c->h->access)

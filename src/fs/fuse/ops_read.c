@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* FUSE read operation. Replies by splice from a local file where possible, and otherwise from a
- * copy in memory. */
+/* FUSE read operation. Replies by splice from a local file where possible, and otherwise from
+ * memory. */
 #include "fs/fuse/internal.h"
 
 #include <errno.h>
 
 static int read_reply(struct zc_fuse *f, fuse_req_t req, const struct zc_file_bytes *b)
 {
-    if (b->len == 0) {
-        reply_buf(req, NULL, 0);
+    if (b->len == 0 || b->data) {
+        reply_buf(req, b->data, b->len);
         return 0;
     }
     if (b->fd >= 0 && fuse_reply_file(f, req, b->fd, b->off, b->len))
