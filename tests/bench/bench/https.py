@@ -76,11 +76,15 @@ class FileSystem:
         return Sample(time.monotonic() - began, *(end - start for start, end in zip(before, self.counters())))
 
 
+def zcache_command(program: str, cache: str, cache_mib: int) -> list[str]:
+    return [program, "mount", "--foreground", "--log-level", "error", "--force-path-style", "--cache-dir", cache,
+            "--cache-size", f"{cache_mib}MiB"]
+
+
 @contextlib.contextmanager
 def zcache(program: str, store: s3.Server, cache_mib: int, writable: bool, *options: str) -> Iterator[FileSystem]:
     with tempfile.TemporaryDirectory(dir=store.folder) as cache:
-        command = [program, "mount", "--foreground", "--log-level", "error", "--force-path-style", "--cache-dir", cache,
-                   "--cache-size", f"{cache_mib}MiB", *["--writable"] * writable, *options, "s3://bucket"]
+        command = [*zcache_command(program, cache, cache_mib), *["--writable"] * writable, *options, "s3://bucket"]
         with rival.daemon(command, store.folder, **store.env()) as (path, pid):
             yield FileSystem(store, pathlib.Path(path), pid)
             machine.run([program, "umount", path])

@@ -18,6 +18,9 @@ from servers import s3  # noqa: E402  pylint: disable=wrong-import-position
 
 SERVER_HOST = "10.201.0.2"  # of the shaped link
 
+# Starts a daemon without root. An ordinary user cannot set the kernel's read-ahead.
+USER_NAMESPACE = ["unshare", "-Urm", "sh", "-c", 'mount -Br "$0" "$0" && exec "$@"', "/sys/devices/virtual/bdi"]
+
 
 class BenchError(Exception):
     """Something that ends the bench, in words."""

@@ -52,6 +52,18 @@ def test_habits_measures_both_stores(run_quickly):
     assert results["s3"] > 0 and results["s3-read"] > 0
 
 
+def test_models_runs_each_loader(run_quickly):
+    results = run_quickly("models", "--only", "zcache", "--only", "user", "--only", "direct", "--runs", "1")
+    downloads = {name: gib for name, gib in results.items() if name.endswith("-bytes")}
+    assert len(downloads) == 5 * 2 * 2 + 1
+    assert all((gib > 0) == ("uncached" in name) for name, gib in downloads.items()), downloads
+
+
+def test_ceilings_measures_each_workload(run_quickly):
+    results = run_quickly("ceilings", "--runs", "1")
+    assert results.keys() == {"read", "memory", "save", "small", "opens"} and min(results.values()) > 0
+
+
 def test_grid_measures_a_cell(run_quickly):
     results = run_quickly("grid", "--runs", "0")
     assert 0 < results["worst-misses"] < 100 and results["worst-store"] >= 1 and results["worst-nodes"] == 3
