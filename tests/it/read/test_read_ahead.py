@@ -250,7 +250,8 @@ def test_a_pause_between_epochs_does_not_make_a_node_prefetch_everything(zc, idl
         for name in names:
             other.read(name)
         let_timers_run(pause)
-        for name in random.Random(1).sample(names, len(names) // 2):
+        apart = [name for name in names if int(name) % 4]  # four adjacent misses would suggest listing order
+        for name in random.Random(1).sample(apart, len(names) // 2):
             m.read(name)
         let_timers_run(0.3)
         assert (prefetched(m) > 0) == reads_alone
