@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 
 #define SPARE_NS ZC_NS_PER_S
+#define HUGE_PAGE (2 * ZC_MIB)
 
 /* The first bytes of a spare. */
 struct spare_buffer {
@@ -55,7 +56,8 @@ uint8_t *fetch_buffer_get(struct fetch_buffers *b, size_t len, bool whole)
     buffer = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (buffer == MAP_FAILED)
         return NULL;
-    madvise(buffer, len, whole ? MADV_HUGEPAGE : MADV_NOHUGEPAGE); /* one block is far smaller */
+    /* A single block must not cost a huge page, and small buffers must not share one. */
+    madvise(buffer, len, whole && len >= HUGE_PAGE ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
     return buffer;
 }
 
