@@ -91,7 +91,7 @@ struct keep_kills {
 
 struct keeper {
     struct zc_list mounts, kills;
-    struct pollfd of[2 + KEEP_PEERS]; /* the signalfd, the listener, then the connections */
+    struct pollfd of[2 + KEEP_PEERS]; /* the signalfd, the listener, the connections by age */
     nfds_t n;
     int64_t limit;
 };
@@ -352,7 +352,8 @@ static void keep_hang_up(struct keeper *k, nfds_t i)
         zc_warn("%s: its daemon was killed; held for the next one", m->path);
     }
     close(k->of[i].fd);
-    k->of[i] = k->of[--k->n];
+    k->n--;
+    memmove(k->of + i, k->of + i + 1, (k->n - i) * sizeof(*k->of));
 }
 
 static void keep_accept(struct keeper *k)
@@ -372,18 +373,25 @@ static void keep_accept(struct keeper *k)
     k->of[k->n++] = (struct pollfd){.fd = peer, .events = POLLIN};
 }
 
+/* Handles one event of the oldest connection that has any. A keeper that has fallen behind thus
+ * learns of a daemon's messages and of its death before it answers the next daemon. */
+static void keep_step(struct keeper *k)
+{
+    nfds_t i = 2;
+    while (i < k->n && !k->of[i].revents)
+        i++;
+    if (i == k->n && k->of[1].revents)
+        keep_accept(k);
+    else if (i < k->n && keep_receive(k, k->of[i].fd) < 0)
+        keep_hang_up(k, i);
+}
+
 /* Runs the event loop until a signal arrives, then releases all mounts. */
 static void keep_serve(struct keeper *k)
 {
     while (!k->of[0].revents) {
-        if (poll(k->of, k->n, keep_expire(k)) <= 0)
-            continue;
-        for (nfds_t i = k->n; i-- > 2;) {
-            if (k->of[i].revents && keep_receive(k, k->of[i].fd) < 0)
-                keep_hang_up(k, i);
-        }
-        if (k->of[1].revents)
-            keep_accept(k);
+        if (poll(k->of, k->n, keep_expire(k)) > 0)
+            keep_step(k);
     }
     zc_list_each_safe (struct keep_mount, m, &k->mounts, link) {
         if (m->served)

@@ -365,6 +365,35 @@ def test_the_keeper_is_replaced(zc, work, keeper):
     assert read() == content["a"]
 
 
+def queued_connections():
+    """Counts the connections that the keeper has yet to accept."""
+    listing = subprocess.run(["ss", "-xlH", "src", "/run/zcache-keeper/socket"], capture_output=True, text=True, check=True)
+    return int(listing.stdout.split()[2])
+
+
+@pytest.mark.parametrize("upgrades", [0, 1, 3])
+def test_a_keeper_that_has_fallen_behind_takes_events_in_their_order(zc, work, keeper, upgrades):
+    """The keeper finds the messages of several daemons, the death of the last one, and the request of the next one."""
+    process = keeper()
+    source, content = fill(work, {"a": 100_000})
+    m = zc.mount(source, "--passthrough", "off")
+    wait_for(lambda: m.status()["keeper"], 30)
+    with open(m.join("a"), "rb") as f:
+        process.send_signal(signal.SIGSTOP)
+        try:
+            for _ in range(upgrades):
+                upgrade(m)
+                wait_for(lambda: m.status()["keeper"], 30)
+            m.kill()
+            queued = queued_connections()
+            mounted = later(lambda: zc.mount(source, "--passthrough", "off", point=m.path, cache=m.cache))
+            wait_for(lambda: queued_connections() > queued)
+        finally:
+            process.send_signal(signal.SIGCONT)
+        assert mounted().status()["taken_over"] == upgrades + 1
+        assert f.read() == content["a"]
+
+
 def test_an_upgrade_after_a_kill(zc, work, keeper):
     """A file that was opened before the daemon was killed stays readable through later upgrades and restarts."""
     keeper()
