@@ -19,6 +19,7 @@
 #include "cluster/peer/notice/mtime_sync.h"
 #include "cluster/peer/peer.h"
 #include "cluster/peer/placement/placement.h"
+#include "cluster/peer/server/readers.h"
 #include "cluster/peer/server/referral.h"
 #include "cluster/peer/server/read_ahead.h"
 #include "cluster/peer/server/reply.h"
@@ -182,6 +183,7 @@ struct peer_server {
     struct zc_list streams;   /* struct peer_stream entries whose connection is suspended */
     _Atomic unsigned filling;
     _Atomic bool stopping;
+    struct peer_readers readers;
 };
 
 void peer_child_free(struct peer_server *s, struct peer_child *c);

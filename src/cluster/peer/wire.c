@@ -292,6 +292,8 @@ int peer_answer_line(struct peer_answer *a, const char *line, size_t n)
         r = wire_number(v, vn, &a->grid);
     } else if (answer_is(line, n, "Zcache-Intake", &v, &vn)) {
         r = wire_number(v, vn, &a->intake);
+    } else if (answer_is(line, n, "Zcache-Readers", &v, &vn)) {
+        a->has_other_readers = true;
     } else if (answer_is(line, n, "Zcache-Sums", &v, &vn)) {
         r = answer_digests(v, vn, a->sums, PEER_PIECES_MAX);
         a->n_sums = r > 0 ? (unsigned)r : 0;

@@ -155,12 +155,22 @@ def test_readers_without_a_share_get_only_their_files_from_warm_nodes(site):
     assert site.run(readers[:1], divide(keys, 1)).between == 0
 
 
-def test_a_lone_reader_prefetches_from_warm_nodes(site):
+@pytest.mark.parametrize("options", [[], ["--no-share"]], ids=["sharing", "no-share"])
+def test_a_lone_reader_prefetches_from_warm_nodes(site, options):
     keys = fill(site, data_set(640, 320))
     site.zc.ok("warm", "--cluster", site.start(2)[0].path)
-    (reader,) = site.start(1)
+    (reader,) = site.start(1, *options)
     site.run([reader], divide(keys, 1))
     assert reader.status()["vfs"]["prefetched"] >= 0.75 * len(keys)
+
+
+def test_readers_without_a_share_prefetch_beside_other_jobs_and_after_them(site):
+    first, second = fill(site, data_set(640, 320)), fill(site, data_set(640, 320, root="other"))
+    site.zc.ok("warm", "--cluster", site.start(2)[0].path)
+    readers = site.start(3, "--no-share")
+    site.run(readers[:2], divide(first, 1) + divide(second, 1))
+    site.run(readers[2:], divide(first, 1))
+    assert all(reader.status()["vfs"]["prefetched"] >= 0.75 * len(first) for reader in readers)
 
 
 def test_a_reader_without_a_share_prefetches_for_itself_if_the_owners_are_full(site):

@@ -176,7 +176,7 @@ static int serve(struct sim_node *n, const struct peer_request *r, struct peer_a
 {
     struct zc_objid id = {a->object};
     if (r->reach != ZC_REACH_PRESENT)
-        n->peer.directory.asked_ns = sim.now_ns;
+        n->peer.directory.others_ns = sim.now_ns;
     if (sim_cache_use(&n->cache, id)) {
         if (!r->pull)
             n->peer.directory.sent_ns = sim.now_ns;

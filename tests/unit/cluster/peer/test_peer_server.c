@@ -321,10 +321,10 @@ static void test_server_notices_other_readers(void **state)
     struct pt_world *w = *state;
     assert_int_equal(
         ask_target(w, "/v1/data?source=a&path=b&version=v&size=9&off=0&len=1&reach=held"), 404);
-    assert_false(zc_peer_is_asked(w->peer));
+    assert_false(zc_peer_has_other_readers(w->peer));
     assert_int_equal(
         ask_target(w, "/v1/data?source=a&path=b&version=v&size=9&off=0&len=1&reach=coming"), 404);
-    assert_true(zc_peer_is_asked(w->peer));
+    assert_true(zc_peer_has_other_readers(w->peer));
 }
 
 static bool keep_headers(struct peer_attempt *a)
