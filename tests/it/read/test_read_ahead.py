@@ -7,14 +7,16 @@ import os
 import random
 import select
 import signal
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from servers.oddstore import OddStore, Pattern
 from support.idle_clock import let_timers_run
 from support.loopback import Nodes
-from support.zcache import wait_for
+from support.zcache import settle, wait_for
 
 pytestmark = pytest.mark.in_default
 
@@ -255,3 +257,26 @@ def test_a_pause_between_epochs_does_not_make_a_node_prefetch_everything(zc, idl
             m.read(name)
         let_timers_run(0.3)
         assert (prefetched(m) > 0) == reads_alone
+
+
+@pytest.mark.nightly
+@pytest.mark.threads
+@pytest.mark.parametrize("way", ["warm", "follow", "epoch"])
+def test_several_prefetch_workers_download_each_file_once(zc, work, way):
+    files = {f"{number // 300}/{number:04}": random.Random(number).randbytes(100 + number) for number in range(900)}
+    with OddStore() as store:
+        for key, data in files.items():
+            store.put(key, data)
+        m = zc.mount("s3://bucket", "--frozen", "--prefetch-files", "512", server=store)
+        order = random.Random(1).sample(list(files), len(files))
+        Path(work, "list").write_text("".join(m.join(key) + "\n" for key in order))
+        if way == "warm":
+            assert "warmed 900 files" in zc.ok("warm", m).stdout
+        command = [zc.binary, "warm", "--follow", "--files-from", f"{work}/list"] if way == "follow" else ["true"]
+        with subprocess.Popen(command, env=zc.env) as follower:
+            try:
+                assert all(m.read(key) == files[key] for key in order)
+            finally:
+                follower.terminate()
+        settle([m])
+        assert store.sent == sum(map(len, files.values()))

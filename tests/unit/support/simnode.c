@@ -269,7 +269,7 @@ static bool store_answer(struct sim_node *n)
 static void sim_settle(struct sim_node *n)
 {
     struct zc_cache *c = n->vt.cache;
-    struct zc_job *prefetch = &n->vt.v->prefetch.job, *sweep = &n->vt.fetch->sweep;
+    struct zc_job *prefetch = &n->vt.v->prefetch.workers[0].job, *sweep = &n->vt.fetch->sweep;
     do {
         prefetch->run(prefetch, false);
         pthread_mutex_lock(&c->lock);
@@ -319,7 +319,7 @@ static void sim_start(struct sim_node *n)
     /* sim_settle takes the place of these threads. */
     cache_stop_threads(w->cache);
     w->cache->stop = false;
-    zc_worker_pause(&w->v->prefetch.worker, true);
+    zc_worker_pause(&w->v->prefetch.workers[0].thread, true);
     zc_worker_pause(&w->fetch->sweeper, true);
     sim_add_source(n);
 }

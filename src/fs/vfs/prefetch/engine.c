@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The prefetch engine: its queue, walker threads and worker. A file is requested in windows, so
+/* The prefetch engine: its queue, walker threads and workers. A file is requested in windows, so
  * that one huge file does not occupy all connections. */
 #include "fs/vfs/prefetch/engine.h"
 #include "fs/vfs/prefetch/walk.h"
@@ -11,7 +11,7 @@
 #include <string.h>
 
 #define ENGINE_WINDOW (64 * ZC_MIB)
-#define ENGINE_PARALLEL 64U /* default number of files in flight */
+#define ENGINE_PARALLEL 64U /* files in flight: the default, and the share of each worker */
 /* Read-ahead beyond the windows with ENGINE_PARALLEL files in flight, shared by all files. */
 #define ENGINE_READ_AHEAD (256 * ZC_MIB)
 #define ENGINE_POLL_NS (100 * ZC_NS_PER_MS)
@@ -34,18 +34,28 @@ uint64_t engine_read_ahead(const struct zc_vfs *v)
            ENGINE_PARALLEL;
 }
 
-/* Returns the run that starts next, or NULL if the queue is empty or begins with a path's
- * placeholder. */
+/* Returns the run that starts next, or NULL if there is none before a path's placeholder. Large
+ * files open one at a time, because the size of each decides whether the next one may start. */
 static struct engine_run *engine_first_run(const struct prefetch_engine *a)
 {
     zc_assert_locked(&a->v->prefetch_lock);
-    struct engine_run *run = zc_list_entry(a->queue.next, struct engine_run, link);
-    return zc_list_empty(&a->queue) || !run->d ? NULL : run;
+    zc_list_each (struct engine_run, run, &a->queue, link) {
+        if (!run->d || (run->claimed && run->large))
+            break;
+        if (!run->claimed)
+            return run;
+    }
+    return NULL;
+}
+
+static bool worker_wake(struct engine_worker *w, int64_t at_ns)
+{
+    return zc_worker_post(&w->thread, &w->job, at_ns);
 }
 
 static bool engine_wake(struct prefetch_engine *a)
 {
-    return zc_worker_post(&a->worker, &a->job, 0);
+    return worker_wake(a->workers, 0);
 }
 
 void engine_cancel(struct prefetch_engine *a)
@@ -194,8 +204,9 @@ static void file_continue(struct zc_waiter *waiter, int err)
 }
 
 /* Starts the first file of a run. Returns false if memory is short. Temporarily drops the lock. */
-static bool file_start(struct prefetch_engine *a, struct engine_run *run)
+static bool file_start(struct engine_worker *w, struct engine_run *run)
 {
+    struct prefetch_engine *a = w->a;
     struct engine_file *f = calloc(1, a->ops->file_size);
     if (!f)
         return false;
@@ -216,6 +227,9 @@ static bool file_start(struct prefetch_engine *a, struct engine_run *run)
         a->held_n++;
         a->held_bytes += f->bytes;
     }
+    run->claimed = true;
+    if (w + 1 < a->workers + a->workers_n && a->in_flight < a->parallel && engine_first_run(a))
+        worker_wake(w + 1, 0);
     pthread_mutex_unlock(&a->v->prefetch_lock);
     int r = a->ops->open(f, run);
     if (r > 0)
@@ -223,12 +237,13 @@ static bool file_start(struct prefetch_engine *a, struct engine_run *run)
     else
         file_continue(&f->waiter, r);
     pthread_mutex_lock(&a->v->prefetch_lock);
+    run->claimed = false;
     return true;
 }
 
-/* ------------------------------------------------------------------ the worker; under the lock */
+/* ------------------------------------------------------------------ the workers; under the lock */
 
-/* Removes the first run from the queue and frees it. Temporarily drops the lock. */
+/* Removes a run from the queue and frees it. Temporarily drops the lock. */
 static void run_end(struct prefetch_engine *a, struct engine_run *run)
 {
     zc_list_del(&run->link);
@@ -248,8 +263,9 @@ static void run_end(struct prefetch_engine *a, struct engine_run *run)
 
 /* Closes one released file, drops one run or starts one file. Returns false if there is nothing to
  * do at the moment. */
-static bool engine_step(struct prefetch_engine *a)
+static bool engine_step(struct engine_worker *w)
 {
+    struct prefetch_engine *a = w->a;
     struct zc_list *it = zc_list_pop_front(&a->released);
     if (it) {
         pthread_mutex_unlock(&a->v->prefetch_lock);
@@ -270,7 +286,7 @@ static bool engine_step(struct prefetch_engine *a)
         return false;
     enum engine_decision turn = a->ops->turn ? a->ops->turn(a, run) : ENGINE_START;
     a->held_back = turn == ENGINE_WAIT;
-    if (turn == ENGINE_WAIT || (turn == ENGINE_START && !file_start(a, run)))
+    if (turn == ENGINE_WAIT || (turn == ENGINE_START && !file_start(w, run)))
         return false;
     run->from++;
     return true;
@@ -278,16 +294,17 @@ static bool engine_step(struct prefetch_engine *a)
 
 static void engine_work(struct zc_job *job, bool ending)
 {
-    struct prefetch_engine *a = zc_container_of(job, struct prefetch_engine, job);
+    struct engine_worker *w = zc_container_of(job, struct engine_worker, job);
+    struct prefetch_engine *a = w->a;
     pthread_mutex_lock(&a->v->prefetch_lock);
-    while (engine_step(a)) {
+    while (engine_step(w)) {
     }
     bool limited = engine_first_run(a) && a->in_flight >= a->parallel;
     zc_wait_charge(&a->at_limit, limited ? &zc_fetch_waits(a->v->fetch)->prefetch_files : NULL);
     /* Poll as well: if most in-flight files stall, the ones that finish never reach the threshold
      * that wakes the worker. */
     if (a->queued || (a->until_ns && !a->cancelled))
-        zc_worker_post(&a->worker, &a->job, zc_now_ns() + ENGINE_POLL_NS);
+        worker_wake(a->workers, zc_now_ns() + ENGINE_POLL_NS);
     pthread_mutex_unlock(&a->v->prefetch_lock);
 }
 
@@ -445,8 +462,11 @@ void engine_init(struct prefetch_engine *a)
     zc_list_init(&a->queue);
     zc_list_init(&a->held);
     zc_list_init(&a->released);
-    zc_worker_init(&a->worker, a->ops->name);
-    a->job.run = engine_work;
+    a->workers_n = ZC_MIN(ZC_MAX(a->parallel / ENGINE_PARALLEL, 1U), ENGINE_WORKERS);
+    for (unsigned i = 0; i < a->workers_n; i++) {
+        a->workers[i] = (struct engine_worker){.a = a, .job.run = engine_work};
+        zc_worker_init(&a->workers[i].thread, a->ops->name);
+    }
 }
 
 void engine_drain(struct prefetch_engine *a, int64_t until_ns)
@@ -468,13 +488,16 @@ void engine_end(struct prefetch_engine *a)
     engine_cancel(a);
     pthread_mutex_unlock(&a->v->prefetch_lock);
     engine_drain(a, INT64_MAX);
-    zc_worker_end(&a->worker); /* the worker's last run closes the released files */
+    /* The first worker's last run closes the released files. */
+    for (unsigned i = a->workers_n; i-- > 0;)
+        zc_worker_end(&a->workers[i].thread);
 }
 
 void engine_free(struct prefetch_engine *a)
 {
     while (a->walkers_n)
         pthread_join(a->walkers[--a->walkers_n], NULL);
-    zc_worker_free(&a->worker);
+    for (unsigned i = 0; i < a->workers_n; i++)
+        zc_worker_free(&a->workers[i].thread);
     pthread_cond_destroy(&a->changed);
 }
