@@ -7,14 +7,14 @@ end
 
 function __zcache_words
     set -l typed (commandline -opc)
-    set -l help (zcache $typed[2] --help 2>/dev/null)
+    set -l help (zcache $typed[2] --help-all 2>/dev/null)
     if test $typed[2] = run
         if set -l separator (contains -i -- -- $typed) # the job's command line
             set -e typed[1..$separator]
             complete -C (string join ' ' -- (string escape -- $typed) (commandline -ct))
             return
         end
-        set -a help (zcache mount --help 2>/dev/null | string match -rv -- ' --(?:foreground|help) ')
+        set -a help (zcache mount --help-all 2>/dev/null | string match -rv -- ' --(?:foreground|help) ')
     end
     if string match -qr -- '^--[a-z0-9-]+$' $typed[-1] # "auto|on|off" of the option's line
         set -l choices (string replace -rf -- "^ .*$typed[-1] ([a-z-]+\|[a-z|-]+).*" '$1' $help)

@@ -137,11 +137,11 @@ const struct zc_command zc_commands[] = {
     {NULL},
 };
 
-void zc_cli_help_text(const struct zc_command *c, struct zc_buf *out)
+void zc_cli_help_text(const struct zc_command *c, enum zc_help length, struct zc_buf *out)
 {
     zc_buf_addf(out, "Usage: zcache %s %s\n\n", c->name, c->usage);
     zc_opt_wrap(out, c->detail, 0, ZC_HELP_WIDTH);
-    zc_opt_help(*c->table, out);
+    zc_opt_help(*c->table, length, out);
 }
 
 static const struct zc_command *cli_find(const char *name)
@@ -211,9 +211,9 @@ static int cli_help(const struct zc_command *c, enum zc_help length)
         zc_buf_addf(&b, "Usage: zcache %s %s\n", c->name, c->usage);
         zc_buf_addf(&b, "Example: zcache %s %s\n\nCommon options:\n", c->name, c->example);
         zc_opt_help_brief(*c->table, &b);
-        zc_buf_addf(&b, "\n'zcache %s --help' lists all options.\n", c->name);
+        zc_buf_addf(&b, "\n'zcache %s --help' lists more options.\n", c->name);
     } else {
-        zc_cli_help_text(c, &b);
+        zc_cli_help_text(c, length, &b);
     }
     fputs(b.p ? b.p : "", stdout);
     return ZC_EXIT_OK;

@@ -152,6 +152,6 @@ int zc_cli_replace(const char *path, mode_t mode,
  * becomes "list", and "rm" becomes "remove". Other words are returned unchanged. */
 const char *zc_cli_verb(const char *word);
 /* Appends the complete --help text of one command to `out`. */
-void zc_cli_help_text(const struct zc_command *c, struct zc_buf *out);
+void zc_cli_help_text(const struct zc_command *c, enum zc_help length, struct zc_buf *out);
 
 #endif

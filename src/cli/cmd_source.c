@@ -145,6 +145,8 @@ int zc_cmd_source(struct zc_cli *c)
     bool removes = strcmp(word, "remove") == 0;
     if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0)
         c->args.help = ZC_HELP_FULL;
+    else if (strcmp(word, "--help-all") == 0)
+        c->args.help = ZC_HELP_ALL;
     if (strcmp(word, "add") == 0)
         return source_add(c);
     if (!removes && strcmp(word, "list") != 0)

@@ -57,7 +57,7 @@ static const struct zc_opt mount_rows[] = {
     {"region", 0, ZC_OPT_STRING, AT(region), "REGION",
      "Region of the bucket. Default: AWS_REGION, AWS_DEFAULT_REGION, the profile's, that of this "
      "EC2 instance, us-east-1.",
-     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_S3, .brief = "Region of the bucket"},
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_S3},
     {"endpoint-url", 0, ZC_OPT_STRING, AT(endpoint_url), "URL",
      "URL of the S3 service, such as https://s3.example.org:9000. Default: AWS_ENDPOINT_URL_S3, "
      "AWS_ENDPOINT_URL, or Amazon's endpoint for the region.",
@@ -107,7 +107,7 @@ static const struct zc_opt mount_rows[] = {
     {"sign-payload", 0, ZC_OPT_FLAG, AT(sign_payload), NULL,
      "With --writable and without TLS: sign the payload of uploads. Default: send a checksum, "
      "which costs a tenth as much, if the store verifies it.",
-     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_S3},
+     .flags = ZC_OPT_TUNING | ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_S3},
     {"ca-bundle", 0, ZC_OPT_PATH, AT(ca_bundle), "FILE",
      "PEM file of trusted certificate authorities. Default: AWS_CA_BUNDLE for S3, otherwise the "
      "system's.",
@@ -197,10 +197,11 @@ static const struct zc_opt mount_rows[] = {
      "check its directories too. Default: 60; close-to-open for a writable source without a "
      "cluster "
      "or --write-back.",
-     .flags = ZC_OPT_SOURCE | ZC_OPT_CLOSE_TO_OPEN, .group = GROUP_METADATA},
+     .flags = ZC_OPT_SOURCE | ZC_OPT_CLOSE_TO_OPEN, .group = GROUP_METADATA,
+     .brief = "How long names and attributes are cached"},
     {"negative-metadata-ttl", 0, ZC_OPT_TTL, AT(negative_metadata_ttl), "TIME",
-     "How long failed lookups are cached. Default: as --metadata-ttl.", .flags = ZC_OPT_SOURCE,
-     .group = GROUP_METADATA},
+     "How long failed lookups are cached. Default: as --metadata-ttl.",
+     .flags = ZC_OPT_TUNING | ZC_OPT_SOURCE, .group = GROUP_METADATA},
     {"max-connections", 0, ZC_OPT_UINT, AT(max_connections), "N",
      "Requests to the source in flight at once. Default: 64; for object stores, 6 per processor, "
      "from 64 to 768.",
@@ -257,18 +258,18 @@ static const struct zc_opt mount_rows[] = {
      "Configuration file with the sources and options of the mount, see zcache.conf(5).",
      .flags = ZC_OPT_NO_FILE},
     {"read-only", 0, ZC_OPT_FLAG, AT(read_only), NULL, "Mount read-only, which is the default.",
-     .group = GROUP_WRITING},
+     .flags = ZC_OPT_TUNING, .group = GROUP_WRITING},
     {"allow-other", 0, ZC_OPT_FLAG, AT(allow_other), NULL,
      "Give other users access. For a mount, this needs root, or user_allow_other in "
      "/etc/fuse.conf.",
      .group = GROUP_ACCESS, .brief = "Give other users access"},
     {"max-threads", 0, ZC_OPT_UINT, AT(max_threads), "N",
      "FUSE worker threads. Default: half the processors, from 10 to 64.", 1, 256,
-     .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
+     .flags = ZC_OPT_TUNING | ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"network-threads", 0, ZC_OPT_UINT, AT(network_threads), "N",
      "Threads per source that transfer and decrypt data. Default: one per 16 connections, from 4 "
      "to 32, but at most one per processor.",
-     1, 256, .group = GROUP_TUNING},
+     1, 256, .flags = ZC_OPT_TUNING, .group = GROUP_TUNING},
     {"no-resend", 0, ZC_OPT_FLAG, AT(no_resend), NULL,
      "Let a read that later reads have overtaken wait for its timeout, instead of sending it "
      "again.",
@@ -276,19 +277,19 @@ static const struct zc_opt mount_rows[] = {
     {"max-file-requests", 0, ZC_OPT_UINT, AT(max_file_requests), "N",
      "Concurrent requests into which the read-ahead of one file is split. Default: a quarter of "
      "--max-connections, at least 16.",
-     1, 1024, .group = GROUP_TUNING},
+     1, 1024, .flags = ZC_OPT_TUNING, .group = GROUP_TUNING},
     {"max-read-ahead", 0, ZC_OPT_SIZE, AT(max_read_ahead), "SIZE",
      "Largest read-ahead window of a sequential reader. Default: 16MiB for each of "
      "--max-file-requests, from 256MiB to 4GiB.",
-     8 * ZC_MIB, 64 * ZC_GIB, .group = GROUP_TUNING},
+     8 * ZC_MIB, 64 * ZC_GIB, .flags = ZC_OPT_TUNING, .group = GROUP_TUNING},
     {"prefetch-files", 0, ZC_OPT_UINT, AT(prefetch_files), "N",
      "Files that 'zcache warm' downloads at a time; automatic prefetch uses half as many. Default: "
      "as --max-connections, at least 64.",
-     2, 1024, .group = GROUP_TUNING},
+     2, 1024, .flags = ZC_OPT_TUNING, .group = GROUP_TUNING},
     {"max-upload-parts", 0, ZC_OPT_UINT, AT(max_upload_parts), "N",
      "With --writable: parts of one file that are uploaded at a time. Default: a quarter of "
      "--max-connections, at least 16.",
-     1, 1024, .group = GROUP_TUNING},
+     1, 1024, .flags = ZC_OPT_TUNING, .group = GROUP_TUNING},
     {"memory-target", 0, ZC_OPT_SIZE, AT(memory_target), "SIZE",
      "Memory budget of the daemon. Default: 256MiB on a small machine, and up to 16GiB depending "
      "on processors, memory and cgroup limits; 'zcache status' shows the value.",
@@ -296,16 +297,16 @@ static const struct zc_opt mount_rows[] = {
     {"buffer-memory", 0, ZC_OPT_SIZE, AT(buffer_memory), "SIZE",
      "Part of --memory-target for data that the cache has no space for. Default: a quarter of the "
      "first 256MiB, and half of the rest.",
-     16 * ZC_MIB, 64 * ZC_GIB, .group = GROUP_TUNING},
+     16 * ZC_MIB, 64 * ZC_GIB, .flags = ZC_OPT_TUNING, .group = GROUP_TUNING},
     {"metadata-memory", 0, ZC_OPT_SIZE, AT(metadata_memory), "SIZE",
      "Part of --memory-target for the directory cache, at 64 bytes per name. Default: an eighth of "
      "the first 256MiB, and a quarter of the rest.",
-     1 * ZC_MIB, 64 * ZC_GIB, .group = GROUP_TUNING},
+     1 * ZC_MIB, 64 * ZC_GIB, .flags = ZC_OPT_TUNING, .group = GROUP_TUNING},
     {"passthrough", 0, ZC_OPT_CHOICE, AT(passthrough), "auto|off",
      "Let the kernel read cached files straight from the cache disk, where it can (Linux 6.9 or "
      "later, root). "
      "Default: auto.",
-     .choices = "auto|off", .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
+     .choices = "auto|off", .flags = ZC_OPT_TUNING | ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"direct-passthrough", 0, ZC_OPT_FLAG, AT(direct_passthrough), NULL,
      "Use passthrough for O_DIRECT reads too, which saves most of their CPU time. Reads of cached "
      "files must then be aligned as on the cache disk. Default: the daemon serves them.",
@@ -324,7 +325,7 @@ static const struct zc_opt mount_rows[] = {
      "Closed files that stay registered for passthrough, so that they reopen without disk access. "
      "Each costs about 2 KiB of kernel memory, and a file descriptor while the daemon has enough. "
      "Default: 32768; 0 for none.",
-     0, 1 << 24, .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
+     0, 1 << 24, .flags = ZC_OPT_TUNING | ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"prefetch", 0, ZC_OPT_CHOICE, AT(prefetch), "auto|off",
      "Download further files of a directory once some of them were read, and all of a file that "
      "is sampled through many opens. Default: auto.",
@@ -351,7 +352,7 @@ static const struct zc_opt mount_rows[] = {
      .group = GROUP_CACHE},
     {"chunk-size", 0, ZC_OPT_SIZE, AT(chunk_size), "SIZE",
      "Unit of caching; a power of two from 64KiB to 64MiB. Default: 4MiB.", 64 * ZC_KIB,
-     64 * ZC_MIB, .group = GROUP_CACHE},
+     64 * ZC_MIB, .flags = ZC_OPT_TUNING, .group = GROUP_CACHE},
     {"keep-cache", 0, ZC_OPT_FLAG, AT(keep_cache), NULL,
      "Keep the cache at unmount. Later mounts of the source use and keep it, even without this "
      "option. While it is not in use, it gives way to other mounts on a full disk.",
@@ -361,7 +362,7 @@ static const struct zc_opt mount_rows[] = {
      .group = GROUP_CACHE},
     {"no-dedup", 0, ZC_OPT_FLAG, AT(no_dedup), NULL,
      "Download and store each file separately, even if an equal file is cached.",
-     .group = GROUP_CACHE},
+     .flags = ZC_OPT_TUNING, .group = GROUP_CACHE},
     {"allow-tmpfs", 0, ZC_OPT_FLAG, AT(allow_tmpfs), NULL,
      "Allow a cache directory on tmpfs, which uses memory.", .group = GROUP_CACHE},
     {"join", 0, ZC_OPT_STRING, AT(join), "HOST[:PORT],...",
@@ -378,7 +379,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"peer-port", 0, ZC_OPT_UINT, AT(peer_port), "PORT",
      "Port for data between nodes (TCP). Default: the one after the port of --bind.", 1, 65535,
-     .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
+     .flags = ZC_OPT_TUNING | ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"node-name", 0, ZC_OPT_STRING, AT(node_name), "NAME",
      "Name of this node in logs and status output. Default: the host name.",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
@@ -409,7 +410,7 @@ static const struct zc_opt mount_rows[] = {
      64 * ZC_KIB, 0, .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"peer-threads", 0, ZC_OPT_UINT, AT(peer_threads), "N",
      "Threads that send data to other nodes. Default: one per 8 processors, from 2 to 16.", 1, 256,
-     .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
+     .flags = ZC_OPT_TUNING | ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"no-share", 0, ZC_OPT_FLAG, AT(no_share), NULL,
      "Read from other nodes without owning any data; for short-lived nodes.",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
@@ -423,7 +424,7 @@ static const struct zc_opt mount_rows[] = {
     {"s3-gateway", 0, ZC_OPT_STRING, AT(s3_gateway), "[ADDRESS:]PORT",
      "Serve the files over the S3 API, with the sources as buckets. Without ADDRESS, listen only "
      "on the loopback interface. Needs --gateway-keys.",
-     .group = GROUP_GATEWAYS, .brief = "Serve the files over the S3 API"},
+     .flags = ZC_OPT_GATEWAY, .group = GROUP_GATEWAYS, .brief = "Serve the files over the S3 API"},
     {"hdfs-gateway", 0, ZC_OPT_STRING, AT(hdfs_gateway), "[ADDRESS:]PORT",
      "Serve the files over the HDFS API, as webhdfs://localhost:PORT/. Without ADDRESS, listen "
      "only on the loopback interface.",
@@ -431,7 +432,7 @@ static const struct zc_opt mount_rows[] = {
     {"gateway-keys", 0, ZC_OPT_PATH, AT(gateway_keys), "FILE",
      "Credentials of the S3 gateway's clients: a line 'ACCESS_KEY SECRET_KEY' for each, followed "
      "by 'ro' for read-only access.",
-     .group = GROUP_GATEWAYS, .brief = "Access keys of the S3 clients"},
+     .flags = ZC_OPT_GATEWAY, .group = GROUP_GATEWAYS, .brief = "Access keys of the S3 clients"},
     {"gateway-domain", 0, ZC_OPT_STRING, AT(gateway_domain), "DOMAIN",
      "Also accept virtual-hosted requests to the S3 gateway, as BUCKET.DOMAIN.",
      .group = GROUP_GATEWAYS},
@@ -454,7 +455,8 @@ static const struct zc_opt mount_rows[] = {
 };
 
 #define MOUNT_SOURCE_ROWS 53
-const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups};
+const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
+                                            .uncommon = ZC_OPT_GATEWAY};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_FUSE};
 const struct zc_opt_table zc_source_table = {mount_rows, MOUNT_SOURCE_ROWS};

@@ -278,8 +278,8 @@ static int opt_long(struct zc_opt_table t, int argc, char **argv, int *i, void *
     size_t n = strcspn(s, "=");
     const char *value = s[n] ? s + n + 1 : NULL;
 
-    if (strcmp(s, "help") == 0) {
-        args->help = ZC_HELP_FULL;
+    if (strcmp(s, "help") == 0 || strcmp(s, "help-all") == 0) {
+        args->help = strcmp(s, "help") == 0 ? ZC_HELP_FULL : ZC_HELP_ALL;
         return 0;
     }
     const struct zc_opt *o = opt_find(t, s, n);
@@ -408,25 +408,32 @@ static void help_row(struct zc_buf *out, char letter, const char *name, const ch
     zc_opt_wrap(out, help, OPT_INDENT, ZC_HELP_WIDTH);
 }
 
-void zc_opt_help(struct zc_opt_table t, struct zc_buf *out)
+void zc_opt_help(struct zc_opt_table t, enum zc_help length, struct zc_buf *out)
 {
     static const char *const one_group[] = {"Options", NULL};
     const char *const *groups = t.groups ? t.groups : one_group;
+    bool omits = false;
     for (unsigned group = 0; groups[group]; group++) {
         zc_buf_addf(out, "\n%s:\n", groups[group]);
         for (const struct zc_opt *o = t.opts; o < t.opts + t.n; o++) {
-            if ((!t.groups || o->group == group) && !(o->flags & t.hidden))
+            if ((t.groups && o->group != group) || o->flags & t.hidden)
+                continue;
+            if (o->flags & ZC_OPT_TUNING && length != ZC_HELP_ALL)
+                omits = true;
+            else
                 help_row(out, o->letter, o->name, o->arg, o->help);
         }
         if (group == 0)
             help_row(out, 'h', "help", NULL, "Show the help and exit.");
     }
+    if (omits)
+        zc_buf_adds(out, "\nThe tuning options are in zcache-mount(1), and in --help-all.\n");
 }
 
 void zc_opt_help_brief(struct zc_opt_table t, struct zc_buf *out)
 {
     for (const struct zc_opt *o = t.opts; o < t.opts + t.n; o++) {
-        if (o->brief && !(o->flags & t.hidden))
+        if (o->brief && !(o->flags & (t.hidden | t.uncommon)))
             help_row(out, o->letter, o->name, o->arg, o->brief);
     }
 }

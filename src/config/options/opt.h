@@ -33,9 +33,11 @@ enum zc_opt_type {
 #define ZC_OPT_NO_FILE 16u /* not allowed in a configuration file */
 #define ZC_OPT_CLUSTER 32u /* applies to cluster nodes */
 #define ZC_OPT_FUSE 64u    /* has no effect without a mount */
+#define ZC_OPT_TUNING 128u /* listed only by --help-all */
 
 #define ZC_OPT_ENDLESS 256u       /* a duration that may also be "indefinite" (INT64_MAX) */
 #define ZC_OPT_CLOSE_TO_OPEN 512u /* a TTL that may also be ZC_TTL_CLOSE_TO_OPEN */
+#define ZC_OPT_GATEWAY 1024u      /* common only for a server */
 
 #define ZC_TTL_CLOSE_TO_OPEN (-2)
 #define ZC_TTL_CLOSE_TO_OPEN_NAME "close-to-open"
@@ -61,16 +63,17 @@ struct zc_opt_table {
     size_t n;                  /* at most ZC_OPT_ROWS */
     const char *const *groups; /* the headings of --help, NULL-terminated; may be NULL */
     unsigned hidden;           /* the help omits options with any of these flags */
+    unsigned uncommon;         /* -h also omits those with any of these */
 };
 
-enum zc_help { ZC_HELP_NONE, ZC_HELP_BRIEF, ZC_HELP_FULL };
+enum zc_help { ZC_HELP_NONE, ZC_HELP_BRIEF, ZC_HELP_FULL, ZC_HELP_ALL };
 
 /* The results of parsing other than the option values. Initialize it to zero. */
 struct zc_opt_args {
     zc_opt_rows given;             /* the options that were given */
     zc_opt_rows variables;         /* the subset that came from environment variables */
     const char *text[ZC_OPT_ROWS]; /* each option's value as written, or NULL */
-    enum zc_help help;             /* -h, --help */
+    enum zc_help help;             /* -h, --help, --help-all */
     bool rw, ro;                   /* -o rw or -o ro, whichever came last */
     bool noexec;                   /* -o noexec, which fstab's "user" also implies */
     const char *context;           /* SELinux options such as -o context=..., or NULL */
@@ -123,8 +126,8 @@ bool zc_opt_given(struct zc_opt_table t, const struct zc_opt_args *args, const c
 /* Appends a paragraph that is wrapped at `width` and indented to the column `indent`. The output
  * must already be at that column. */
 void zc_opt_wrap(struct zc_buf *out, const char *text, size_t indent, size_t width);
-/* Appends all options under their headings, for --help. */
-void zc_opt_help(struct zc_opt_table t, struct zc_buf *out);
+/* Appends the options under their headings, for --help or --help-all. */
+void zc_opt_help(struct zc_opt_table t, enum zc_help length, struct zc_buf *out);
 /* Appends one line for each common option, for -h. */
 void zc_opt_help_brief(struct zc_opt_table t, struct zc_buf *out);
 

@@ -11,6 +11,7 @@ import subprocess
 import pytest
 from servers.s3 import free_port
 from support.loopback import Nodes
+from support.paths import ROOT
 from support.terminal import ENV, LEAVE, Terminal, plain
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
@@ -37,13 +38,24 @@ def on_terminal(zc, *arguments):
 
 @pytest.mark.parametrize("command", ["mount", "serve"])
 def test_short_help_fits_one_screen_and_long_help_has_groups(zc, command):
-    short, full = (zc.ok(command, option).stdout for option in ("-h", "--help"))
+    short, full = (zc.ok(command, option).stdout for option in ("-h", "--help-all"))
     assert len(short.splitlines()) < 24 and "--cache-size" in short and "--chunk-size" not in short
     assert max(map(len, (short + full + zc.ok("--help").stdout).splitlines())) <= 80
     groups = dict(re.findall(r"^(\w.*):\n((?: .*\n)+)", full, re.M))
     assert "--chunk-size SIZE" in groups["Cache"] and "--join" in groups["Cluster"]
     ungrouped = re.findall(r"^.{6}(--\S+)", groups["Options"], re.M)
     assert ungrouped == ["--config", "--foreground", "--help"], "a new option needs a .group"
+
+
+def test_each_help_of_mount_adds_options_to_the_shorter_one(zc):
+    short, usual, full = (set(re.findall(r"^  (?:-\w,|   ) --([\w-]+)", zc.ok("mount", option).stdout, re.M))
+                          for option in ("-h", "--help", "--help-all"))
+    assert short < usual < full and len(short) == 12 and len(full - usual) == 17
+    page = pathlib.Path(ROOT, "man/zcache-mount.1").read_text().replace("\\-", "-")
+    tuning = page.partition(".SS Tuning")[2].partition(".SH")[0]
+    assert {name for entry in re.findall(r"^\.TP\n(.*)", tuning, re.M) for name in re.findall(r"--([\w-]+)", entry)} \
+        == full - usual
+    assert "--s3-gateway" in zc.ok("serve", "-h").stdout.partition("Common options")[2]
 
 
 def test_status_starts_with_a_summary(zc, source):

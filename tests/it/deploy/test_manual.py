@@ -105,11 +105,11 @@ def test_the_options_page_has_every_option_and_default(zc):
     commands = re.findall(r"^  zcache (\w+)  ", zc.ok("--help").stdout, re.M)
     assert {"mount", "run", "csi"} <= set(commands)
     for command in commands:
-        names = set(re.findall(r"^  (?:-\w,|   ) --([\w-]+)", zc.ok(command, "--help").stdout, re.M))
+        names = set(re.findall(r"^  (?:-\w,|   ) --([\w-]+)", zc.ok(command, "--help-all").stdout, re.M))
         shared = set(ids) if command in ("mount", "serve") else set()
         assert {name for name in names - shared if f"{command}-{name}" not in ids} == {"help"}, command
     defaults = re.findall(r"^\| <a .* \| \S[^|]* \|$", text.partition("## zcache run")[0], re.M)
-    assert len(defaults) == zc.ok("mount", "--help").stdout.count("Default:")
+    assert len(defaults) == zc.ok("mount", "--help-all").stdout.count("Default:")
     assert matches(r"`--chunk-size SIZE` \| Unit of caching; .* 64MiB\. \| 4MiB \|$", OPTIONS)
 
 

@@ -72,7 +72,7 @@ static void check(const struct zc_command *c)
 {
     char name[64], word[80];
     zc_autobuf struct zc_buf help = {0};
-    zc_cli_help_text(c, &help);
+    zc_cli_help_text(c, ZC_HELP_ALL, &help);
     snprintf(name, sizeof(name), "zcache-%s.1", c->name);
     zc_autofree char *man = page(name), *mount_page = page("zcache-mount.1");
     for (size_t i = 0; i < c->table->n; i++) {

@@ -364,7 +364,7 @@ static void choices_become_toggles(void **state)
 static void help_is_as_wide_as_a_terminal(void **state)
 {
     zc_autobuf struct zc_buf b = {0};
-    zc_opt_help(zc_mount_table, &b);
+    zc_opt_help(zc_mount_table, ZC_HELP_ALL, &b);
     for (const char *s = b.p; *s; s = strchr(s, '\n') + 1)
         assert_true(strcspn(s, "\n") <= 100);
     assert_non_null(strstr(b.p, "  -f, --foreground "));
