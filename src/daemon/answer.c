@@ -5,7 +5,8 @@
  * socket, and is decoded as that.
  *
  *     status  {"kept": [{"source","prefix"}...]}  figures of the node, and for each of "kept"
- *                                                 {"bytes","copy_bytes","objects"}
+ *                                                 {"bytes","copy_bytes","objects"}; for
+ *                                                 "frozen", see status/frozen_listings.h
  *     free    {"paths": [...]}                    {"files","bytes","busy"}, "error" if some failed
  *     warm-start, warm-poll, warm-end             see control/fleet/warm.h
  *     hello                                       see control/fleet/connectivity.h
@@ -22,6 +23,7 @@
 #include "control/fleet/status.h"
 #include "daemon/cluster.h"
 #include "control/fleet/source_match.h"
+#include "daemon/status/frozen_listings.h"
 #include "daemon/status/status.h"
 #include "daemon/ctl_body.h"
 #include "daemon/control/refresh.h"
@@ -149,6 +151,9 @@ static json_t *answer_other_status(struct zc_daemon *d, const json_t *req, struc
            *unreached = zc_contacts_unreached(d->contacts);
     if (unreached)
         json_object_set_new(sees, "unreached", unreached);
+    zc_autofree char *differs = zc_frozen_difference(d->vfs, json_object_get(req, "frozen"));
+    if (differs)
+        json_object_set_new(sees, "frozen_difference", zc_json_string(differs));
     json_object_set_new(v, "sees", sees);
     return v;
 }
@@ -446,6 +451,7 @@ json_t *zc_daemon_cluster_all(struct zc_daemon *d, const struct zc_ctl_body *req
     struct zc_call_to *to = own ? zc_calls_others(&calls, &n) : NULL;
     if (!to)
         return NULL;
+    json_object_set_new(question, "frozen", zc_frozen_checksums(d->vfs));
     zc_calls_all(&calls, "status", ANSWER_STATUS_MS, json_incref(question), to, n);
     for (size_t first = ZC_KEPT_MAX; first < json_array_size(kept); first += ZC_KEPT_MAX) {
         json_auto_t *request = all_request(kept, first);
