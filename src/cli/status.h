@@ -57,6 +57,8 @@ json_t *status_interval(const json_t *now, const json_t *before);
 int status_since(struct zc_cli *c, const json_t *now);
 
 /* status_redownloads.c */
+/* Appends a line for each cause of repeated downloads, with its remedy. */
+void status_redownloads_advise(const json_t *v, const char *prefix, struct zc_buf *out);
 /* Prints the bytes that were downloaded again, if there are any, and what would avoid that. */
 void status_redownloads_print(struct screen *s, const json_t *v);
 

@@ -4,6 +4,8 @@
 
 #include "data/cache/cache.h"
 
+#include <string.h>
+
 #define ADVICE_SHARE 20 /* a cause gets advice from this fraction of all downloads */
 
 static const char *space_remedy(const json_t *v)
@@ -16,23 +18,32 @@ static const char *space_remedy(const json_t *v)
     return "raise --cache-size";
 }
 
-void status_redownloads_print(struct screen *s, const json_t *v)
+void status_redownloads_advise(const json_t *v, const char *prefix, struct zc_buf *out)
 {
     uint64_t again = zc_json_count(v, "cache.redownloaded_bytes");
     uint64_t abandoned = ZC_MIN(zc_json_count(v, "cache.redownloaded_abandoned_bytes"), again);
+    uint64_t least = ZC_MAX(zc_json_count(v, "backend.bytes"), again) / ADVICE_SHARE;
+    if (abandoned > least)
+        zc_buf_addf(out,
+                    "%s%s had been evicted as abandoned: raise --abandon-after, or keep that data "
+                    "with 'zcache pin'\n",
+                    prefix, STATUS_BYTES(abandoned));
+    if (again - abandoned > least)
+        zc_buf_addf(out, "%s%s had no space: %s; 'zcache pin' keeps the data that matters most\n",
+                    prefix, STATUS_BYTES(again - abandoned), space_remedy(v));
+}
+
+void status_redownloads_print(struct screen *s, const json_t *v)
+{
+    uint64_t again = zc_json_count(v, "cache.redownloaded_bytes");
     uint64_t all = ZC_MAX(zc_json_count(v, "backend.bytes"), again);
-    char size[32];
+    zc_autobuf struct zc_buf advice = {0};
     if (!again)
         return;
     screen_row(s, "redownloaded",
                "at least %s that the cache had not kept, %.1f%% of all downloads",
-               zc_format_size(again, size, sizeof(size)), 100 * (double)again / (double)all);
-    if (abandoned > all / ADVICE_SHARE)
-        screen_row(s, "",
-                   "%s had been evicted as abandoned: raise --abandon-after, or keep that data "
-                   "with 'zcache pin'",
-                   zc_format_size(abandoned, size, sizeof(size)));
-    if (again - abandoned > all / ADVICE_SHARE)
-        screen_row(s, "", "%s had no space: %s; 'zcache pin' keeps the data that matters most",
-                   zc_format_size(again - abandoned, size, sizeof(size)), space_remedy(v));
+               STATUS_BYTES(again), 100 * (double)again / (double)all);
+    status_redownloads_advise(v, "", &advice);
+    for (char *rest = advice.p; rest && *rest;)
+        screen_row(s, "", "%s", strsep(&rest, "\n"));
 }

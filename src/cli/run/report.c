@@ -5,7 +5,7 @@
 
 #include "base/plural.h"
 #include "base/units.h"
-#include "cli/cli.h"
+#include "cli/status.h"
 #include "cli/unsent.h"
 #include "control/client/job.h"
 #include "daemon/status/status.h"
@@ -139,6 +139,18 @@ void run_report_suggest_writable(const struct run_report *report)
     }
 }
 
+/* Appends the advice of the last daemon that has any. */
+static void report_advise(const struct run_report *report, struct zc_buf *out)
+{
+    size_t before = out->len;
+    for (size_t i = json_array_size(report->counters); i-- > 0 && out->len == before;) {
+        const json_t *status = json_array_get(report->counters, i);
+        status_redownloads_advise(status, "zcache: of the data that was downloaded again, ", out);
+        if (*zc_json_text(status, "advice"))
+            zc_buf_addf(out, "zcache: %s\n", zc_json_text(status, "advice"));
+    }
+}
+
 void run_report_print_summary(const struct run_report *report)
 {
     zc_autobuf struct zc_buf out = {0};
@@ -167,13 +179,8 @@ void run_report_print_summary(const struct run_report *report)
         if (first || seconds >= REPORT_SHORTEST_WAIT_S)
             zc_buf_addf(&out, "%s %.1f s for %s", first ? "" : ",", seconds, cause->text);
     }
-    for (size_t i = json_array_size(report->counters); i-- > 0;) {
-        const char *advice = zc_json_text(json_array_get(report->counters, i), "advice");
-        if (*advice) {
-            zc_buf_addf(&out, "\nzcache: %s", advice);
-            break;
-        }
-    }
+    zc_buf_addc(&out, '\n');
+    report_advise(report, &out);
     if (!out.failed)
-        fprintf(stderr, "%s\n", out.p);
+        fputs(out.p, stderr);
 }

@@ -28,7 +28,7 @@ void run_report_add_counters(struct run_report *report, json_t *take);
 bool run_report_check_saves(const struct run_report *report);
 /* For a job that has failed: names --writable on stderr if the mount may have refused its writes. */
 void run_report_suggest_writable(const struct run_report *report);
-/* Prints two lines to stderr, unless no daemon has sent its counters. */
+/* Prints two lines and any advice to stderr, unless no daemon has sent its counters. */
 void run_report_print_summary(const struct run_report *report);
 
 #endif

@@ -18,6 +18,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#define SUPERVISOR_ADVICE_S 10.0  /* a remedy for shorter waits gains too little */
 #define SUPERVISOR_STDERR_MS 2000 /* a supervisor that an upgrade has left running may send none */
 
 struct zc_supervisor {
@@ -127,18 +128,35 @@ static const char *supervisor_writable_with(const json_t *status)
     return NULL;
 }
 
+/* Returns the remedy for a limit that has slowed the job, or NULL. The remedies for listings and
+ * uploads weaken guarantees, and a full cache matters only if data was downloaded again. */
+static const char *supervisor_advice(const json_t *status)
+{
+    if (zc_close_to_open_slows_job(status))
+        return ZC_CLOSE_TO_OPEN_ADVICE;
+    const char *cause = zc_json_text(status, "bottleneck.cause");
+    const char *option = zc_json_text(status, "bottleneck.option");
+    const json_t *wait = json_object_get(json_object_get(status, "waits"), cause);
+    bool is_for_space =
+        strcmp(option, "cache-size") == 0 || strcmp(option, "free-space-ratio") == 0;
+    if (!*option || zc_json_real(wait, "elapsed_s") < SUPERVISOR_ADVICE_S ||
+        strcmp(cause, "listings") == 0 || strcmp(cause, "uploads") == 0 ||
+        (strcmp(cause, "store") == 0 && is_for_space))
+        return NULL;
+    return zc_json_text(status, "bottleneck.advice");
+}
+
 void zc_supervisor_send_counters(struct zc_daemon *d)
 {
     if (!d->supervisor || !d->ctl) /* a daemon that has failed to start has no status */
         return;
     json_auto_t *status = zc_daemon_status_json(d);
     zc_autofree char *text = zc_json_line(json_pack(
-        "{s:O* s:{s:O*} s:O* s:{s:O*} s:{s:O*} s:s* s:s*}", "backend",
-        zc_json_at(status, "backend"), "cache", "sibling_bytes",
-        zc_json_at(status, "cache.sibling_bytes"), "waits", zc_json_at(status, "waits"), "cluster",
+        "{s:O* s:O* s:O* s:{s:O*} s:{s:O*} s:s* s:s*}", "backend", zc_json_at(status, "backend"),
+        "cache", zc_json_at(status, "cache"), "waits", zc_json_at(status, "waits"), "cluster",
         "peer", zc_json_at(status, "cluster.peer"), "stage", "leftovers",
         zc_json_at(status, "stage.leftovers"), "writable_with", supervisor_writable_with(status),
-        "advice", zc_close_to_open_slows_job(status) ? ZC_CLOSE_TO_OPEN_ADVICE : NULL));
+        "advice", supervisor_advice(status)));
     supervisor_send(d, ZC_SUPERVISOR_COUNTERS, text);
 }
 
