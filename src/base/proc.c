@@ -219,6 +219,20 @@ double zc_proc_busiest_threads_s(const char *name, size_t n)
     return (double)sum / (double)n / (double)sysconf(_SC_CLK_TCK);
 }
 
+uint64_t zc_proc_free_fds(void)
+{
+    struct rlimit files = {.rlim_cur = RLIM_INFINITY};
+    getrlimit(RLIMIT_NOFILE, &files);
+    DIR *all = opendir("/proc/self/fd");
+    if (!all)
+        return errno == EMFILE ? 0 : files.rlim_cur;
+    uint64_t used = 0;
+    for (const struct dirent *e; (e = readdir(all));)
+        used += e->d_name[0] != '.';
+    closedir(all);
+    return files.rlim_cur - ZC_MIN(used, (uint64_t)files.rlim_cur);
+}
+
 void zc_proc_raise_file_limit(void)
 {
     struct rlimit files;

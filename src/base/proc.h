@@ -65,6 +65,8 @@ int zc_proc_program(char path[PATH_MAX]);
 /* Returns the mean processor time, in seconds, of the n busiest threads of this process that have
  * the given name. Threads that do not exist count as idle. */
 double zc_proc_busiest_threads_s(const char *name, size_t n);
+/* Returns how many more files this process may open. */
+uint64_t zc_proc_free_fds(void);
 /* Raises this process's soft limit on open files to the hard limit. */
 void zc_proc_raise_file_limit(void);
 

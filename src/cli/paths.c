@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 
 #define PATHS_BODY (8 * ZC_MIB)
+#define PATHS_LINE (4 * ZC_CTL_PATH_MAX) /* leaves room for a mount point, quotes and padding */
 
 /* Returns the group for a new mount with this socket, which it takes, or NULL without memory. */
 static struct zc_path_group *paths_group_at(struct zc_paths *p, const struct zc_mnt *m, char *take)
@@ -185,14 +186,37 @@ int zc_paths_add_line(struct zc_paths *p, char *line, size_t n, struct zc_error 
     }
 }
 
+/* Reads through the next LF. Returns false as soon as a line is longer than any path. */
+static bool paths_read_line(FILE *f, struct zc_buf *line)
+{
+    size_t length = 0;
+    line->len = 0;
+    for (int c = 0; c != '\n' && (c = getc_unlocked(f)) != EOF;) {
+        length = c == '\r' || c == '\n' ? 0 : length + 1;
+        if (length > PATHS_LINE)
+            return false;
+        zc_buf_addc(line, (char)c);
+    }
+    return true;
+}
+
 static int paths_read(struct zc_paths *p, FILE *f, const char *name, struct zc_error *err)
 {
-    zc_autofree char *line = NULL;
-    size_t cap = 0;
-    ssize_t n;
+    zc_autobuf struct zc_buf line = {.max = SIZE_MAX / 4};
     int r = 0;
-    while (r == 0 && (n = getline(&line, &cap, f)) >= 0)
-        r = zc_paths_add_line(p, line, (size_t)n, err);
+    do {
+        /* A list with NUL bytes between its paths has a better message. */
+        if (!paths_read_line(f, &line) && (line.failed || !memchr(line.p, 0, line.len))) {
+            p->line++;
+            r = zc_error_set(
+                err, -ENAMETOOLONG,
+                "the line is longer than any path: name a list with one path per line");
+        } else if (line.failed) {
+            r = zc_error_set(err, -ENOMEM, "no memory");
+        } else if (line.len) {
+            r = zc_paths_add_line(p, line.p, line.len, err);
+        }
+    } while (r == 0 && line.len);
     if (r < 0)
         zc_error_prefix(err, "%s, line %zu", name, p->line);
     return r == 0 && ferror(f) ? zc_error_set(err, -EIO, "cannot read '%s'", name) : r;
