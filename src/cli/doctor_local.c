@@ -30,7 +30,7 @@
 #include <sys/statvfs.h>
 #include <sys/utsname.h>
 
-#define LOCAL_FILES 65536
+#define LOCAL_FILES 8192 /* the largest default of --max-connections needs 6,144 */
 #define LOCAL_FREE (1 * ZC_GIB)
 #define LOCAL_UNSHARE "run zcache and its readers under 'unshare -Urm'"
 
@@ -440,6 +440,9 @@ static void options_files(struct zc_doctor *d, const char *point)
     else if (log && access(log, W_OK) < 0)
         zc_doc_step(d, "log directory", ZC_DOC_FAILED, -1, "name a writable directory",
                     "%.300s: %s", log, strerror(errno));
+    else if (!log && !o->foreground && access("/dev/log", W_OK) < 0)
+        zc_doc_step(d, "log", ZC_DOC_NOTE, -1, "--log-directory DIR keeps them",
+                    "there is no system log here, so the daemon's warnings are lost");
     int r = o->access_log ? options_access_log(o->access_log, point) : 0;
     if (r < 0)
         zc_doc_step(d, "access log", ZC_DOC_FAILED, -1, "name a writable file", "%.300s: %s",

@@ -231,7 +231,7 @@ static void mount_note_timeout(const struct zc_plan *p)
                 (long long)(ns / ZC_NS_PER_S), name);
 }
 
-/* Prints notes on access and logging after a successful mount. */
+/* Prints a note on access after a successful mount. */
 static void mount_notes(const struct mount_job *j)
 {
     const char *user = getenv("SUDO_USER");
@@ -241,11 +241,6 @@ static void mount_notes(const struct mount_job *j)
                 "zcache: note: only root can read this mount; --allow-other lets %s and "
                 "others read it\n",
                 user);
-    if (!j->log_file && !j->cfg.logs_to_supervisor && access("/dev/log", W_OK) < 0)
-        fputs(
-            "zcache: note: there is no system log here, so warnings are lost; --log-directory DIR "
-            "keeps them\n",
-            stderr);
 }
 
 bool mount_writes(const struct mount_job *j)

@@ -14,14 +14,15 @@ uint64_t status_cache_limit(const json_t *v)
 
 void status_cache_limit_print(struct screen *s, const json_t *v)
 {
+    uint64_t limit = status_cache_limit(v), capacity = zc_json_count(v, "cache.capacity_bytes");
+    bool is_nearly_full = zc_json_count(v, "cache.used_bytes") >= limit / 5 * 4;
     if (zc_cache_reserve_dominates(zc_json_count(v, "options.cache-size"),
                                    zc_json_count(v, "cache.disk_limit_bytes"),
                                    zc_json_count(v, "cache.disk_reserve_bytes")))
         screen_row(
             s, "", "the disk has space for %s, because %s must stay free: " ZC_CACHE_DISK_REMEDY,
             STATUS_SIZE(v, "cache.disk_limit_bytes"), STATUS_SIZE(v, "cache.disk_reserve_bytes"));
-    else if (status_cache_limit(v) <
-             zc_json_count(v, "cache.capacity_bytes") / 100 * 99) /* the index takes some */
+    else if (is_nearly_full && limit < capacity / 100 * 99) /* the index takes some */
         screen_row(s, "", "the disk lacks the space for a cache of %s: " ZC_CACHE_DISK_REMEDY,
                    STATUS_SIZE(v, "cache.capacity_bytes"));
 }

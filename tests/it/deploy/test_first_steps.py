@@ -47,6 +47,12 @@ trap 'zcache umount --all' EXIT
 """
 
 
+def warnings_in(output):
+    """Returns the warnings and notes, except the one for a container's PID namespace, which is about data."""
+    lines = re.findall(r"^.*(?:warning|note:|waiting for --wait-nodes|lacks the space).*$", output, re.M | re.I)
+    return [line for line in lines if "killed" not in line]
+
+
 def run(*command, **kw):
     return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, **kw)
 
@@ -69,7 +75,7 @@ def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work, shippe
     for example in mount + "grep -x image ~/data/train/1.jpg", *others:
         script = SANDBOX + re.sub(r"(\w+)=\.\.\.", r"\1=$\1", example)
         result = run("unshare", "-m", "bash", "-exc", script, cwd=work, env=env)
-        assert result.returncode == 0, result.stdout
+        assert result.returncode == 0 and not warnings_in(result.stdout), result.stdout
     assert client.get_object(Bucket="my-bucket", Key="runs/model")["Body"].read() == b"weights"
     assert (home / "labels.csv").read_bytes() == b"labels"
 
@@ -173,11 +179,26 @@ def on_both_nodes(zc):
 
 
 @pytest.mark.needs("root")
-def test_the_commands_on_training_work_as_pasted(zc, paste, work):
+def test_the_commands_on_training_work_as_pasted(zc, idle_clock, paste, work):
     pathlib.Path(work, "train.py").write_text('import os, sys; assert os.listdir(sys.argv[1]) == ["cat", "dog"]')
     output = paste("training", omit=("torchrun",),
                    replace={"examples/image_folder.py": "train.py", **on_both_nodes(zc)})
     assert "all nodes answer, and see the same nodes and sources" in output and "during the last" in output
+    assert not warnings_in(output)
+
+
+def test_three_pages_suffice_for_a_job_on_two_nodes():
+    assert sum(len(Guide(page).text.split()) for page in ("getting-started", "training", "saving")) <= 3500
+
+
+@pytest.mark.needs("root")
+def test_an_empty_cache_and_a_usual_limit_on_open_files_cause_no_warning(zc, work):
+    os.mkdir(source := work + "/source")
+    mount = zc.mount("file://" + source, size="1000TiB")
+    assert "lacks the space" not in zc.ok("status", mount).stdout + zc.ok("status", "--all", mount).stdout
+    point, cache = zc.place()
+    said = zc.ok("doctor", "--cache-dir", cache, "file://" + source, point, prefix=["prlimit", "--nofile=20000:20000"])
+    assert re.search(r"ok +open files", said.stdout), said.stdout
 
 
 @pytest.mark.needs("root")

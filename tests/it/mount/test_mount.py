@@ -149,12 +149,16 @@ def test_the_log_has_each_request_with_debug(zc, tree):
 
 @pytest.mark.needs("root")
 def test_a_machine_without_a_log(zc, tree):
-    """As most containers are: the command says that warnings are lost."""
+    """As most containers are. Only `zcache doctor` says that warnings are lost."""
     point, cache = zc.place()
-    script = 'mount -t tmpfs none /dev; mknod /dev/null c 1 3; mknod /dev/fuse c 10 229; "$@"; "$1" umount "$POINT"'
-    r = zc.ok("mount", "--cache-dir", cache, "--cache-size", "64M", f"file://{tree[0]}", point, env={"POINT": point},
-              prefix=["unshare", "-m", "sh", "-ec", script, "sh"])
-    assert "no system log here" in r.stderr and "--log-directory" in r.stderr, r.stderr
+    script = 'mount -t tmpfs none /dev; mknod /dev/null c 1 3; mknod /dev/fuse c 10 229; "$@"'
+
+    def run(command, then=""):
+        return zc.ok(command, "--cache-dir", cache, "--cache-size", "64M", f"file://{tree[0]}", point,
+                     env={"POINT": point}, prefix=["unshare", "-m", "sh", "-ec", script + then, "sh"])
+
+    assert not run("mount", '; "$1" umount "$POINT"').stderr
+    assert "no system log here" in (said := run("doctor").stdout) and "--log-directory" in said
 
 
 def test_sudo_drops_keys(zc):
