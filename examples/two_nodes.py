@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Trains on the nodes of a zcache cluster. After a kill, the same commands resume at the newest checkpoint's step.
+"""Trains on the nodes of a zcache cluster, and saves on SIGTERM. The same commands resume at the newest checkpoint.
 
 Run these commands on both nodes, with --node_rank 1 on the second:
 
@@ -12,6 +12,10 @@ Run these commands on both nodes, with --node_rank 1 on the second:
 
 import argparse
 import os
+import signal
+import sys
+import time
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +28,36 @@ from torchvision import transforms
 from torchvision.datasets import ImageFolder
 
 BATCH_SIZE = 32
+
+
+class Preemption:
+    """Stops all ranks after the same step, once any of them has received SIGTERM."""
+
+    def __init__(self) -> None:
+        self.signalled = self.stops = False
+        self.group = dist.new_group(backend="gloo")  # so that the vote does not wait for the GPU
+        # A handler can run in the middle of an optimizer step, so it must not save.
+        signal.signal(signal.SIGTERM, lambda *_: setattr(self, "signalled", True))
+
+    def vote(self) -> bool:
+        votes = torch.tensor([int(self.signalled)])
+        dist.all_reduce(votes, group=self.group)
+        self.stops = bool(votes)
+        return self.stops
+
+    def batches(self, loader: Iterable[Any]) -> Iterator[Any]:
+        """The loader must have the context "forkserver" or "spawn". With "fork", the death of a worker raises an
+        exception wherever the training happens to be."""
+        try:
+            for batch in loader:
+                if self.vote():
+                    return
+                yield batch
+        except Exception:  # torchrun sends SIGTERM to the loader's workers too
+            time.sleep(1)  # a scheduler may signal them first
+            if not self.signalled:
+                raise
+            self.vote()
 
 
 def load_newest(directory: Path) -> dict[str, Any] | None:
@@ -66,21 +100,35 @@ def main() -> None:
         step = state["step"]
         print(f"rank {dist.get_rank()}: resuming after step {step}", flush=True)
 
+    preemption, saved = Preemption(), step
     with zcache.background_saver(args.output) as save:
+        def checkpoint() -> None:
+            nonlocal saved
+            if dist.get_rank() == 0 and step > saved:
+                save({"model": model.state_dict(), "optimizer": optimizer.state_dict(), "step": step}, step)
+                print(f"uploading step {step}", flush=True)
+                saved = step
+
         for epoch in range(step // len(batches), args.epochs):
             sampler.set_epoch(epoch)
             remaining = list(batches)[step % len(batches):]  # skips finished steps without reading their files
-            for images, labels in DataLoader(data, batch_sampler=remaining, num_workers=args.workers):
+            loader = DataLoader(data, batch_sampler=remaining, num_workers=args.workers,
+                                multiprocessing_context="forkserver" if args.workers else None)
+            for images, labels in preemption.batches(loader):
                 optimizer.zero_grad()
                 nn.functional.cross_entropy(model(images.to(device)), labels.to(device)).backward()
                 optimizer.step()
                 step += 1
-                if dist.get_rank() == 0 and (step % args.save_every == 0 or step == args.epochs * len(batches)):
-                    state = {"model": model.state_dict(), "optimizer": optimizer.state_dict(), "step": step}
-                    save(state, step)
-                    print(f"uploading step {step}", flush=True)
-    dist.barrier()
+                if step % args.save_every == 0:
+                    checkpoint()
+            if preemption.stops:
+                break
+        checkpoint()
+    dist.barrier()  # torchrun would end rank 0 during its upload if another rank exited
     dist.destroy_process_group()
+    if preemption.stops:
+        print(f"stopped after step {step}", flush=True)
+        sys.exit(128 + signal.SIGTERM)  # tells a scheduler that the job is not finished
 
 
 if __name__ == "__main__":

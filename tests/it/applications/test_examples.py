@@ -176,18 +176,20 @@ def kill_tree(process):
 
 
 @contextlib.contextmanager
-def torchrun(zc, nodes, epochs):
+def torchrun(zc, nodes, epochs, workers=0, save_every=1):
     """Starts two_nodes.py on each node. Yields the launchers, and a function that returns their output."""
     port, log = s3.free_port(), Path(zc.work, f"torchrun-{epochs}.log")
     with contextlib.ExitStack() as stack:
+        temporary = stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp"))  # see that fixture
         output, launchers = stack.enter_context(log.open("a")), []
         for rank, node in enumerate(nodes):
             command = [sys.executable, "-m", "torch.distributed.run", "--nnodes", len(nodes), "--node_rank", rank,
                        "--nproc_per_node", 1, "--master_addr", "127.0.0.1", "--master_port", port,
+                       "--shutdown-timeout", 900,
                        EXAMPLES / "two_nodes.py", node.join("data/train"), node.join("out/job"),
-                       "--epochs", epochs, "--workers", 0, "--save-every", 1]
+                       "--epochs", epochs, "--workers", workers, "--save-every", save_every]
             launchers.append(subprocess.Popen(list(map(str, command)), stdout=output, stderr=output,
-                                              env={**environment(zc), "PYTHONUNBUFFERED": "1"}))
+                                              env={**environment(zc), "PYTHONUNBUFFERED": "1", "TMPDIR": temporary}))
             stack.callback(kill_tree, launchers[-1])
         yield launchers, log.read_text
 
@@ -222,6 +224,27 @@ def test_two_nodes_resume_at_the_saved_step_after_a_kill(zc, store, new_bucket):
     assert re.findall(r"resuming after step (\d+)", output()) == [str(saved)] * 2
     assert "Warning" not in output(), "the sampler did not find the owners"
     assert checkpoints(store, bucket) == [last - 1, last] and optimizer_steps(store, bucket, last) == last
+
+
+@pytest.mark.parametrize(("signalled", "steps_per_epoch"), [([0, 1], 12), ([1], 12), ([0], 2)],
+                         ids=["both-nodes", "second-node", "while-workers-start"])
+def test_two_nodes_save_their_last_step_on_sigterm(zc, store, new_bucket, signalled, steps_per_epoch):
+    bucket = new_bucket(store, image_folder(2 * 32 * steps_per_epoch))
+    nodes = [Nodes(zc).start(number, *job_sources(bucket), server=store) for number in (1, 2)]
+    Nodes.meet(*nodes)
+    with torchrun(zc, nodes, 1_000_000, workers=1, save_every=2) as (launchers, output):
+        wait_for(lambda: "uploading step 2" in output() or any(each.poll() is not None for each in launchers), 900)
+        for rank in signalled:
+            launchers[rank].terminate()
+        assert all(each.wait(600) != 0 for each in launchers)
+    first, second = map(int, re.findall(r"stopped after step (\d+)", output()))
+    assert first == second == checkpoints(store, bucket)[-1] == optimizer_steps(store, bucket, first), output()
+
+
+def test_two_nodes_fail_on_an_unreadable_sample(zc, store, new_bucket):
+    bucket = new_bucket(store, image_folder(64) | {"imagenet/train/class0/0.jpg": b"no image"})
+    with torchrun(zc, [zc.mount(*job_sources(bucket), server=store)], 1, workers=1) as ([launcher], output):
+        assert launcher.wait(600) == 1 and "UnidentifiedImageError" in output()
 
 
 # Saves a small model with random weights, and prints how it continues a prompt.
