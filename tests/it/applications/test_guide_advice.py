@@ -4,14 +4,16 @@
 
 import os
 import re
+import shlex
 import subprocess
 from pathlib import Path
 
 import pytest
-from support.guides import Guide, run_commands
+from support.guides import SANDBOX, Guide, run_commands
 from support.loopback import Nodes
 from support.paths import ROOT
 from support.recorded_bucket import recorded_bucket  # noqa: F401
+from support.users import AS_USER, USER
 
 pytestmark = pytest.mark.needs("fuse")
 
@@ -134,3 +136,31 @@ def test_a_job_hands_its_weights_to_another(zc, bucket, idle_clock, worker, trai
         if worker == "refreshed":
             zc.ok("refresh", mounts[1])
         assert (loaded / "weights").read_text() == step and sorted(os.listdir(loaded)) == sorted(os.listdir(saved))
+
+
+@pytest.mark.needs("root")
+def test_users_of_one_node_still_own_their_files_after_a_remount(zc, server, new_bucket, work):
+    bucket = new_bucket(server, {"imagenet/sample": b"sample"})
+    guide = Guide("mounting", {"my-bucket": bucket, "uid = alice": f"uid = {USER}"})
+    [recipe] = [block for block in guide.blocks("commands") if "users.conf" in block]
+    job = shlex.join([*AS_USER, "/usr/bin/python3", "-c", """import os, shutil
+shutil.copyfile("/mnt/data/data/sample", "/mnt/data/alice/first")
+shutil.copy("/mnt/data/alice/first", "/mnt/data/alice/second")
+assert os.stat("/mnt/data/alice/second").st_uid == os.getuid()"""])
+    stranger = "setpriv --reuid 4711 --regid 4711 --clear-groups touch /mnt/data/alice/second"
+    script = SANDBOX + f"{recipe}{job}\nif {stranger}; then exit 1; fi\nzcache umount /mnt/data\n" * 2
+    subprocess.run(["unshare", "-m", "bash", "-exc", script, zc.binary], cwd=work, check=True,
+                   env={**zc.env, **zc.daemon_env, **server.env()})
+    assert server.client().get_object(Bucket=bucket, Key="runs/alice/second")["Body"].read() == b"sample"
+
+
+def test_a_pinned_data_set_needs_no_space_for_kept_checkpoints(zc, server, new_bucket):
+    files = {f"data/{number}": os.urandom(1 << 20) for number in range(20)}
+    url = "s3://" + new_bucket(server, files)
+    m = zc.mount([f"/data={url}/data", f"/out={url}/out"], "--frozen=/data", "--writable=/out", server=server,
+                 size="28MiB")
+    zc.ok("pin", m.join("data"))
+    for epoch in range(6):
+        assert all(m.read(name) == data for name, data in files.items())
+        Path(m, f"out/{epoch}.pt").write_bytes(os.urandom(4 << 20))
+    assert m.status()["backend"]["bytes"] == 20 << 20

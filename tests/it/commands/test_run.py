@@ -219,7 +219,7 @@ def test_an_inherited_child_does_not_keep_the_mount_of_a_killed_command(start):
 @pytest.mark.parametrize(("to_all", "number"), [(False, signal.SIGTERM), (True, signal.SIGTERM), (True, signal.SIGINT),
                                                 (True, signal.SIGHUP)])
 def test_the_guides_log_survives_the_signal(start, bucket, work, to_all, number):
-    [redirection] = re.findall(r"`(> >.*tee log.)`", Guide("mounting").text)
+    [redirection] = re.findall(r"`(> >.*tee log.)`", Path(ROOT, "docs/reference/other-programs.md").read_text("utf-8"))
     job = start(*["--no-forward-signals"] * to_all, wrapper=["bash", "-c", f'exec "$@" {redirection}', "bash"],
                 cwd=work).ready()
     (os.killpg if to_all else os.kill)(job.pid, number)
@@ -643,6 +643,14 @@ def test_the_daemon_of_a_killed_run_uploads_and_exits(zc, start, bucket, upgrade
     job.process.kill()
     wait_for(lambda: not any(map(alive, processes)))
     assert (job.finish(), stored(bucket, "last.tmp")) == (-signal.SIGKILL, CHECKPOINT)
+
+
+@pytest.mark.parametrize(("cache", "epochs", "advises"), [("8MiB", 3, True), ("8MiB", 1, False), ("64MiB", 3, False)])
+def test_the_summary_names_a_cache_that_was_too_small(start, bucket, cache, epochs, advises):
+    bucket.write({f"data/{number}": os.urandom(256 << 10) for number in range(64)})
+    job = start("--cache-size", cache, "--prefetch=off").ready()
+    job.do(f"sum(read(f'data/{{number % 64}}') for number in range({64 * epochs}))")
+    assert job.finish() == 0 and ("raise --cache-size" in job.errors) == advises
 
 
 # ------------------------------------------------------------ deployments
