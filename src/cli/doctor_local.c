@@ -441,8 +441,8 @@ static void options_files(struct zc_doctor *d, const char *point)
         zc_doc_step(d, "log directory", ZC_DOC_FAILED, -1, "name a writable directory",
                     "%.300s: %s", log, strerror(errno));
     else if (!log && !o->foreground && access("/dev/log", W_OK) < 0)
-        zc_doc_step(d, "log", ZC_DOC_NOTE, -1, "--log-directory DIR keeps them",
-                    "there is no system log here, so the daemon's warnings are lost");
+        zc_doc_step(d, "log", ZC_DOC_NOTE, -1, NULL,
+                    "there is no system log here, so only --log-directory keeps warnings");
     int r = o->access_log ? options_access_log(o->access_log, point) : 0;
     if (r < 0)
         zc_doc_step(d, "access log", ZC_DOC_FAILED, -1, "name a writable file", "%.300s: %s",
