@@ -271,6 +271,18 @@ static void prefetch_for_peers_pays_unless_they_are_as_slow_as_the_store(void **
     }
 }
 
+static void waiting_for_the_download_of_a_peer_pauses_nothing(void **state)
+{
+    struct fetch_throttle t;
+    int64_t now_ns = ZC_NS_PER_S;
+    fetch_throttle_init(&t);
+    reads(&t, &now_ns, THROTTLE_STORE, 100, 1, FILE_BYTES);
+    double samples = t.alone.downloads;
+    reads(&t, &now_ns, THROTTLE_JOINED, 150, 1, FILE_BYTES);
+    assert_true(fetch_throttle_helps_peers(&t, 20 * ZC_NS_PER_MS) && t.alone.downloads == samples);
+    fetch_throttle_free(&t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -278,6 +290,7 @@ int main(void)
         cmocka_unit_test(a_link_that_others_fill_gets_little_prefetch),
         cmocka_unit_test(hits_on_peers_do_not_make_the_store_look_slow),
         cmocka_unit_test(prefetch_for_peers_pays_unless_they_are_as_slow_as_the_store),
+        cmocka_unit_test(waiting_for_the_download_of_a_peer_pauses_nothing),
         cmocka_unit_test(a_pause_ends_when_the_readers_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
