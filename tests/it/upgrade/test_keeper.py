@@ -367,7 +367,8 @@ def test_the_keeper_is_replaced(zc, work, keeper):
 
 def queued_connections():
     """Counts the connections that the keeper has yet to accept."""
-    listing = subprocess.run(["ss", "-xlH", "src", "/run/zcache-keeper/socket"], capture_output=True, text=True, check=True)
+    listing = subprocess.run(["ss", "-xlH", "src", "/run/zcache-keeper/socket"], capture_output=True, text=True,
+                             check=True)
     return int(listing.stdout.split()[2])
 
 
