@@ -96,7 +96,9 @@ static int follow_run(struct zc_cli *c, struct zc_paths *p, int fd, const char *
     int r = 0;
     for (bool end = false; r >= 0 && !end && !*stop;) {
         if (zc_buf_reserve(&text, FOLLOW_READ) < 0)
-            return zc_error_set(&c->err, -ENOMEM, "no memory");
+            return zc_error_set(&c->err, -ENOMEM,
+                                "a line of '%s' does not fit in memory: write one path per line",
+                                name);
         bool ready = poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, FOLLOW_WAIT_MS) > 0;
         ssize_t n = ready ? read(fd, text.p + text.len, FOLLOW_READ) : 0;
         if (n < 0 && errno != EINTR && errno != EAGAIN)

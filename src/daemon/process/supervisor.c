@@ -128,8 +128,8 @@ static const char *supervisor_writable_with(const json_t *status)
     return NULL;
 }
 
-/* Returns the remedy for a limit that has slowed the job, or NULL. The remedies for listings and
- * uploads weaken guarantees, and a full cache matters only if data was downloaded again. */
+/* Returns the remedy for a limit that has slowed the job, or NULL. The other remedies weaken
+ * guarantees, and a full cache matters only if data was downloaded again. */
 static const char *supervisor_advice(const json_t *status)
 {
     if (zc_close_to_open_slows_job(status))
@@ -137,11 +137,10 @@ static const char *supervisor_advice(const json_t *status)
     const char *cause = zc_json_text(status, "bottleneck.cause");
     const char *option = zc_json_text(status, "bottleneck.option");
     const json_t *wait = json_object_get(json_object_get(status, "waits"), cause);
-    bool is_for_space =
-        strcmp(option, "cache-size") == 0 || strcmp(option, "free-space-ratio") == 0;
-    if (!*option || zc_json_real(wait, "elapsed_s") < SUPERVISOR_ADVICE_S ||
-        strcmp(cause, "listings") == 0 || strcmp(cause, "uploads") == 0 ||
-        (strcmp(cause, "store") == 0 && is_for_space))
+    bool is_limit = strncmp(option, "max-", 4) == 0 || strstr(option, "-memory") ||
+                    strcmp(option, "prefetch-files") == 0 || strcmp(cause, "cache_disk") == 0 ||
+                    strcmp(cause, "full_cache") == 0;
+    if (!is_limit || zc_json_real(wait, "elapsed_s") < SUPERVISOR_ADVICE_S)
         return NULL;
     return zc_json_text(status, "bottleneck.advice");
 }

@@ -5,7 +5,7 @@
 
 #include "fs/vfs/vfs.h"
 
-/* Receives a directory's key, which is the same on all nodes, and a checksum of its names. Returns
+/* Receives a directory's key, which follows from its source and its path in the mount, and a checksum of its names. Returns
  * true to end the search. It is called without locks. */
 typedef bool zc_frozen_fn(void *user, uint64_t key, uint32_t names);
 

@@ -147,7 +147,7 @@ def test_users_of_one_node_still_own_their_files_after_a_remount(zc, server, new
 shutil.copyfile("/mnt/data/data/sample", "/mnt/data/alice/first")
 shutil.copy("/mnt/data/alice/first", "/mnt/data/alice/second")
 assert os.stat("/mnt/data/alice/second").st_uid == os.getuid()"""])
-    stranger = "setpriv --reuid 4711 --regid 4711 --clear-groups touch /mnt/data/alice/second"
+    stranger = "setpriv --reuid 4711 --regid 4711 --clear-groups cat /mnt/data/alice/second"
     script = SANDBOX + f"{recipe}{job}\nif {stranger}; then exit 1; fi\nzcache umount /mnt/data\n" * 2
     subprocess.run(["unshare", "-m", "bash", "-exc", script, zc.binary], cwd=work, check=True,
                    env={**zc.env, **zc.daemon_env, **server.env()})

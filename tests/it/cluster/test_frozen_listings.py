@@ -76,3 +76,15 @@ def test_listings_that_only_one_node_has_or_that_expire_are_no_problem(zc, site,
         assert tree(first) != tree(second)
     for mount in first, second:
         assert "all nodes answer" in zc.ok("status", "--cluster", mount).stdout
+
+
+def test_two_views_of_one_source_are_compared_separately(zc, site):
+    mounts = site.start(1, "--frozen"), site.start(2, "--frozen")
+    Nodes.meet(*mounts)
+    assert tree(mounts[0]) == tree(mounts[1])
+    site.change(["data/cat/3"], [])
+    for mount in mounts:
+        zc.ok("source", "add", "--frozen", mount, f"/later=s3://{site.bucket}/data", env=site.store.env())
+        assert [len(os.listdir(mount.join(f"{view}/cat"))) for view in ("data", "later")] == [3, 4]
+    for mount in mounts:
+        assert "all nodes answer" in zc.ok("status", "--cluster", mount).stdout

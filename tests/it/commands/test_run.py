@@ -12,9 +12,11 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
+from servers.oddstore import OddStore
 from servers.s3 import free_port
 from support.data import MIB
 from support.filtered_bucket import BUSY, DENIED
@@ -651,6 +653,17 @@ def test_the_summary_names_a_cache_that_was_too_small(start, bucket, cache, epoc
     job = start("--cache-size", cache, "--prefetch=off").ready()
     job.do(f"sum(read(f'data/{{number % 64}}') for number in range({64 * epochs}))")
     assert job.finish() == 0 and ("raise --cache-size" in job.errors) == advises
+
+
+def test_the_summary_names_a_limit_for_which_the_job_has_waited(zc):
+    """Eight readers share one connection, on which each download takes two seconds."""
+    point, cache = zc.place()
+    with OddStore({str(number): b"x" for number in range(8)}) as store:
+        answer = store.answer
+        store.answer = lambda request: time.sleep(2 * bool(request.key)) or answer(request)
+        result = zc.ok("run", "--cache-dir", cache, "--max-connections", "1", "--frozen", "s3://bucket", point, "--",
+                       "sh", "-c", 'for file in "$0"/*; do cat "$file" & done; wait', point, env=store.env())
+    assert "raise --max-connections" in result.stderr.splitlines()[-1]
 
 
 # ------------------------------------------------------------ deployments

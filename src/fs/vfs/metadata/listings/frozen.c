@@ -31,10 +31,11 @@ char *zc_vfs_find_frozen(struct zc_vfs *v, zc_frozen_fn *fn, void *user)
         bool listed = d->state == VFS_LISTED && !d->listing;
         uint32_t names = d->names_sum;
         pthread_mutex_unlock(&d->lock);
-        const char *source = d->src->identity, *path = d->path;
-        uint64_t key = zc_hash64(zc_hash64(0, source, strlen(source)), path, strlen(path));
-        if (listed && fn(user, key, names))
-            found = vfs_mount_path(d, NULL);
+        /* One source may be mounted at several paths, each with a listing of another time. */
+        zc_autofree char *path = listed ? vfs_mount_path(d, NULL) : NULL;
+        uint64_t source = zc_hash64(0, d->src->identity, strlen(d->src->identity));
+        if (path && fn(user, zc_hash64(source, path, strlen(path)), names))
+            found = zc_steal_ptr(&path);
         vfs_dir_unpin(v, d);
     }
     return found;
