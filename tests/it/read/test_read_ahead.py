@@ -101,8 +101,9 @@ def test_a_scan_of_one_open_file_releases_the_read_ahead_of_the_others(zc, tmp_p
 
 
 def test_one_pass_over_a_small_cache_downloads_each_file_once(zc):
-    """The sizes leave different fractions of a file free."""
-    with Store({f"{i:03}": bytes(MIB) for i in range(90)}) as store:
+    """The sizes leave different fractions of a file free. The files differ, because equal ones would be merged: the
+    cache would then never fill, or fill again after each merge, which can cost one prefetched file each time."""
+    with Store({f"{i:03}": bytes([i + 1]) * MIB for i in range(90)}) as store:
         for kib in 26000, 32000, 41600, 44600, 47600, 48800:
             m, store.sent = zc.mount("s3://bucket", server=store, size=f"{kib}KiB"), 0
             for name in store.objects:
