@@ -45,11 +45,11 @@ struct tree {
     struct zc_vfs *v;
     struct vfs_dir *parent; /* pinned */
     int64_t asked_ns;       /* the page shows all changes before this time */
-    bool skipped;           /* a descendant was not filled, because the page may be outdated */
     uint32_t n;
     struct tree_one {
         struct vfs_dir *d; /* pinned; its `listing` is ours */
         const char *path;  /* d->path at that time */
+        size_t first, n;   /* its keys in the page */
     } dirs[];              /* in the order of the store */
 };
 
@@ -74,18 +74,11 @@ static _Atomic uint32_t *tree_estimate(struct zc_vfs_source *s, const char *path
     return &s->subtree_keys[depth % ZC_ARRAY_SIZE(s->subtree_keys)];
 }
 
-/* Updates the estimates after a page that held `whole` directories with `keys` keys in all. */
-static void tree_learn(struct tree *t, uint32_t whole, size_t keys)
+/* Stops the requests for whole subtrees, after a page that could not fill its own. */
+static void tree_forget(struct tree *t)
 {
-    struct zc_vfs_source *s = t->op.src;
-    if (whole == 0 || t->skipped) {
-        atomic_store(tree_estimate(s, t->dirs[0].path), 0);
-        return;
-    }
-    pthread_mutex_lock(&t->parent->lock);
-    size_t below = t->parent->state == VFS_LISTED ? keys * t->parent->live / whole : 0;
-    pthread_mutex_unlock(&t->parent->lock);
-    atomic_store(tree_estimate(s, t->req.path), below < TREE_PAGE ? (uint32_t)below : 0);
+    atomic_store(tree_estimate(t->op.src, t->dirs[0].path), 0);
+    atomic_store(tree_estimate(t->op.src, t->req.path), 0);
 }
 
 /* ------------------------------------------------------------------ the page comes */
@@ -202,7 +195,7 @@ static struct vfs_dir *tree_claim_descendant(struct tree *t, struct vfs_dir *d, 
     pthread_mutex_unlock(&below->lock);
     if (current)
         return below;
-    t->skipped = true;
+    tree_forget(t);
     if (tree_leave(below, -EAGAIN))
         vfs_list_single(t->v, below, VFS_BIG_DIR);
     vfs_dir_unpin(t->v, below);
@@ -215,7 +208,8 @@ static bool tree_has_pending_work(struct tree *t, const struct vfs_dir *d)
 {
     bool pending = d->src->cfg.writable && atomic_load(&d->children) > 0 &&
                    vfs_has_pending_work(t->v, d->src, d->path);
-    t->skipped |= pending;
+    if (pending)
+        tree_forget(t);
     return pending;
 }
 
@@ -313,13 +307,60 @@ static bool tree_refused(int err)
     return err == -ENOTSUP || err == -EACCES || err == -EIO || err == -ENOENT;
 }
 
+/* Finds the keys of each directory in the page. */
+static void tree_locate(struct tree *t)
+{
+    const struct zc_entry *e = t->req.result.entries;
+    size_t n = t->req.result.n, at = 0, first = 0;
+    for (uint32_t i = 0; i < t->n; i++) {
+        const char *name = tree_name(&t->dirs[i]);
+        size_t len = strlen(name);
+        /* One that was deleted, which somebody still has, and its successor. */
+        if (i && strcmp(name, tree_name(&t->dirs[i - 1])) == 0)
+            at = first;
+        while (at < n && tree_side(&e[at], name, len) < 0)
+            at++;
+        for (first = at; at < n && tree_side(&e[at], name, len) == 0; at++) {
+        }
+        t->dirs[i].first = first;
+        t->dirs[i].n = at - first;
+    }
+}
+
+/* Returns true if the page has all keys of a directory. One without any key is listed by itself,
+ * not taken to be empty: SeaweedFS sorts each directory separately, and so skips the one at `from`.
+ */
+static bool tree_is_whole(const struct tree *t, const struct tree_one *one)
+{
+    return one->n && (one->first + one->n < t->req.result.n || !t->req.result.next_token);
+}
+
+/* Updates the source's estimates from a page. Returns false if it has no whole directory. */
+static bool tree_learn(struct tree *t)
+{
+    struct zc_vfs_source *s = t->op.src;
+    size_t whole = 0, keys = 0;
+    for (uint32_t i = 0; i < t->n; i++) {
+        if (tree_is_whole(t, &t->dirs[i])) {
+            whole++;
+            keys += t->dirs[i].n;
+        }
+    }
+    vfs_list_record_size(
+        s, (uint32_t)(whole ? keys / whole : ZC_MAX(t->req.result.n, VFS_SHORT_DIR + 1)));
+    if (whole == 0)
+        return false;
+    pthread_mutex_lock(&t->parent->lock);
+    size_t below = t->parent->state == VFS_LISTED ? keys * t->parent->live / whole : 0;
+    pthread_mutex_unlock(&t->parent->lock);
+    atomic_store(tree_estimate(s, t->req.path), below < TREE_PAGE ? (uint32_t)below : 0);
+    return true;
+}
+
 static void tree_page(struct zc_req *req, int err)
 {
     struct tree *t = zc_container_of(req, struct tree, req);
     struct zc_vfs_source *s = t->op.src;
-    const struct zc_entry *e = req->result.entries;
-    uint32_t whole = 0;
-    size_t n = req->result.n, at = 0, first = 0, names = 0;
     bool all_in_vain = vfs_response_is_obsolete(t->v, t->parent, req->path);
 
     if (err == 0) {
@@ -331,28 +372,21 @@ static void tree_page(struct zc_req *req, int err)
     } else {
         atomic_store(&s->short_run, 0); /* the next ones are asked for alone: that may do better */
     }
+    /* The estimates come first, because a walker that is woken below asks for more at once. */
+    tree_locate(t);
+    if (err != 0 || all_in_vain || !tree_learn(t))
+        tree_forget(t);
     for (uint32_t i = 0; i < t->n; i++) {
-        struct vfs_dir *d = t->dirs[i].d;
-        const char *name = tree_name(&t->dirs[i]);
-        size_t len = strlen(name);
+        const struct tree_one *one = &t->dirs[i];
+        const struct zc_entry *e = one->n ? req->result.entries + one->first : nullptr;
+        struct vfs_dir *d = one->d;
+        size_t len = strlen(tree_name(one));
         /* After a rename the page has the directory's former name, or a part of its files. */
-        bool in_vain = all_in_vain || vfs_response_is_obsolete(t->v, d, t->dirs[i].path);
-        /* One that was deleted, which somebody still has, and its successor. */
-        if (i && strcmp(name, tree_name(&t->dirs[i - 1])) == 0)
-            at = first;
-        while (at < n && tree_side(&e[at], name, len) < 0)
-            at++;
-        for (first = at; at < n && tree_side(&e[at], name, len) == 0; at++) {
-        }
+        bool in_vain = all_in_vain || vfs_response_is_obsolete(t->v, d, one->path);
         if (err == 0 && !in_vain) /* also of one that goes on behind the page */
-            vfs_dir_set_mtime(t->v, d, tree_time(t->parent, e + first, at - first, 0, len),
-                              VFS_TIME_FILES);
-        /* A directory without any key in the page is listed by itself, not taken to be empty:
-           SeaweedFS sorts each directory separately, and so skips the one at `from`. */
-        if (err == 0 && !in_vain && at > first && (at < n || !req->result.next_token)) {
-            whole++;
-            names += at - first;
-            tree_fill(t, d, e + first, at - first, len + 1, !tree_has_pending_work(t, d));
+            vfs_dir_set_mtime(t->v, d, tree_time(t->parent, e, one->n, 0, len), VFS_TIME_FILES);
+        if (err == 0 && !in_vain && tree_is_whole(t, one)) {
+            tree_fill(t, d, e, one->n, len + 1, !tree_has_pending_work(t, d));
         } else if (tree_leave(d, in_vain ? -EAGAIN : err)) {
             if (err == 0 || in_vain || tree_refused(err))
                 vfs_list_single(t->v, d, VFS_BIG_DIR);
@@ -360,9 +394,6 @@ static void tree_page(struct zc_req *req, int err)
                 vfs_list_end(t->v, d, err, req->err.text);
         }
     }
-    tree_learn(t, whole, names);
-    if (err == 0)
-        vfs_list_record_size(s, (uint32_t)(whole ? names / whole : ZC_MAX(n, VFS_SHORT_DIR + 1)));
     tree_end(t);
 }
 
@@ -391,7 +422,7 @@ static void tree_neighbours(struct tree *t, uint32_t at, uint32_t end, uint32_t 
         struct vfs_dir *d = there ? tree_claim(t->v, t->parent, at, which, &path) : NULL;
         if (!d)
             return;
-        t->dirs[t->n++] = (struct tree_one){d, path};
+        t->dirs[t->n++] = (struct tree_one){.d = d, .path = path};
     }
 }
 
@@ -438,7 +469,7 @@ bool vfs_tree_list(struct zc_vfs *v, struct vfs_dir *d, bool wide)
         return false;
     }
     vfs_dir_pin(d);
-    t->dirs[t->n++] = (struct tree_one){d, path};
+    t->dirs[t->n++] = (struct tree_one){.d = d, .path = path};
     qsort(t->dirs, t->n, sizeof(t->dirs[0]), tree_order);
     zc_stat_count(&v->stats.listings, 1);
     zc_stat_count(&s->stats.listings, 1);
