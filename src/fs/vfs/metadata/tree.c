@@ -74,7 +74,7 @@ static _Atomic uint32_t *tree_estimate(struct zc_vfs_source *s, const char *path
     return &s->subtree_keys[depth % ZC_ARRAY_SIZE(s->subtree_keys)];
 }
 
-/* Stops the requests for whole subtrees, after a page that could not fill its own. */
+/* Stops the requests for whole subtrees, after a page whose descendants may be outdated. */
 static void tree_forget(struct tree *t)
 {
     atomic_store(tree_estimate(t->op.src, t->dirs[0].path), 0);
@@ -357,6 +357,26 @@ static bool tree_learn(struct tree *t)
     return true;
 }
 
+/* Fills one directory from the page, or gives it up. */
+static void tree_end_one(struct tree *t, const struct tree_one *one, int err, bool all_in_vain)
+{
+    const struct zc_entry *e = one->n ? t->req.result.entries + one->first : nullptr;
+    struct vfs_dir *d = one->d;
+    size_t len = strlen(tree_name(one));
+    /* After a rename the page has the directory's former name, or a part of its files. */
+    bool in_vain = all_in_vain || vfs_response_is_obsolete(t->v, d, one->path);
+    if (err == 0 && !in_vain) /* also of one that goes on behind the page */
+        vfs_dir_set_mtime(t->v, d, tree_time(t->parent, e, one->n, 0, len), VFS_TIME_FILES);
+    if (err == 0 && !in_vain && tree_is_whole(t, one)) {
+        tree_fill(t, d, e, one->n, len + 1, !tree_has_pending_work(t, d));
+    } else if (tree_leave(d, in_vain ? -EAGAIN : err)) {
+        if (err == 0 || in_vain || tree_refused(err))
+            vfs_list_single(t->v, d, VFS_BIG_DIR);
+        else
+            vfs_list_end(t->v, d, err, t->req.err.text);
+    }
+}
+
 static void tree_page(struct zc_req *req, int err)
 {
     struct tree *t = zc_container_of(req, struct tree, req);
@@ -372,27 +392,18 @@ static void tree_page(struct zc_req *req, int err)
     } else {
         atomic_store(&s->short_run, 0); /* the next ones are asked for alone: that may do better */
     }
-    /* The estimates come first, because a walker that is woken below asks for more at once. */
+    /* A walker that a whole directory wakes asks for more at once. By then, the estimates must be
+     * current, and the directories beyond the page must be free for its request. */
     tree_locate(t);
     if (err != 0 || all_in_vain || !tree_learn(t))
-        tree_forget(t);
+        atomic_store(tree_estimate(s, t->dirs[0].path), 0);
     for (uint32_t i = 0; i < t->n; i++) {
-        const struct tree_one *one = &t->dirs[i];
-        const struct zc_entry *e = one->n ? req->result.entries + one->first : nullptr;
-        struct vfs_dir *d = one->d;
-        size_t len = strlen(tree_name(one));
-        /* After a rename the page has the directory's former name, or a part of its files. */
-        bool in_vain = all_in_vain || vfs_response_is_obsolete(t->v, d, one->path);
-        if (err == 0 && !in_vain) /* also of one that goes on behind the page */
-            vfs_dir_set_mtime(t->v, d, tree_time(t->parent, e, one->n, 0, len), VFS_TIME_FILES);
-        if (err == 0 && !in_vain && tree_is_whole(t, one)) {
-            tree_fill(t, d, e, one->n, len + 1, !tree_has_pending_work(t, d));
-        } else if (tree_leave(d, in_vain ? -EAGAIN : err)) {
-            if (err == 0 || in_vain || tree_refused(err))
-                vfs_list_single(t->v, d, VFS_BIG_DIR);
-            else
-                vfs_list_end(t->v, d, err, req->err.text);
-        }
+        if (!tree_is_whole(t, &t->dirs[i]))
+            tree_end_one(t, &t->dirs[i], err, all_in_vain);
+    }
+    for (uint32_t i = 0; i < t->n; i++) {
+        if (tree_is_whole(t, &t->dirs[i]))
+            tree_end_one(t, &t->dirs[i], err, all_in_vain);
     }
     tree_end(t);
 }
