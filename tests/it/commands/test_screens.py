@@ -148,15 +148,20 @@ def test_status_shows_a_cache_that_is_too_small(zc):
 
 
 @pytest.mark.nightly
-def test_the_cache_is_shown_against_the_space_of_its_disk(loop_disk, zc, store):
+def test_the_cache_is_shown_against_the_space_of_its_disk(loop_disk, zc):
     disk = loop_disk("ext4", "512M")
     with open(disk.path / "other", "wb") as other:
         os.posix_fallocate(other.fileno(), 0, shutil.disk_usage(disk.path).free - 80 * MIB)
-    m = zc.mount(JOB, "--free-space-ratio", "0", server=store, cache=disk.cache, size="350MiB")
-    listed = next(line for line in zc.ok("list").stdout.splitlines() if m.path in line)
-    for text in brief(zc, m), zc.ok("status", m).stdout, listed, plain(show(zc, "top", "-n1", "-i100ms", m)):
-        assert 70 <= float(re.search(r"B of ([\d.]+) MiB", text)[1]) <= 80, text
-    assert "a cache of 350.0 MiB: free some space" in brief(zc, m)
+    with OddStore(images(90, MIB)) as store:
+        m = zc.mount("s3://bucket/images", "--free-space-ratio", "0", "--always-cache", server=store, cache=disk.cache,
+                     size="350MiB")
+        listed = next(line for line in zc.ok("list").stdout.splitlines() if m.path in line)
+        for text in brief(zc, m), zc.ok("status", m).stdout, listed, plain(show(zc, "top", "-n1", "-i100ms", m)):
+            assert 70 <= float(re.search(r"B of ([\d.]+) MiB", text)[1]) <= 80, text
+        assert "free some space" not in brief(zc, m)
+        for name in os.listdir(m):
+            m.read(name)
+        wait_for(lambda: "a cache of 350.0 MiB: free some space" in brief(zc, m))
 
 
 @pytest.mark.nightly
