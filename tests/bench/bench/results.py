@@ -57,7 +57,7 @@ class Results:
         """Adds the ratio of each figure to that of the other executable. Less is better in all of them."""
         figures = {line.name: line for line in self.lines if not line.ratio}
         for name, theirs in figures.items():
-            if BESIDE in name:
-                ours = figures[name.replace(BESIDE, "")]
+            # A measurement that has reached its time limit omits those that follow it.
+            if BESIDE in name and (ours := figures.get(name.replace(BESIDE, ""))):
                 self.add(Line(f"{name}-ratio", f"{ours.name} / beside", ours.unit, "<=", 1 + TOLERANCE),
                          ours.ours, theirs.ours)
