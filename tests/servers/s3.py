@@ -69,6 +69,8 @@ def free_port():
                 s.bind(("", port))
             except OSError:
                 continue
+            # A child of another thread may keep this socket until its exec, and must not block the server.
+            s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         GIVEN.add(port)
         return port
     raise RuntimeError("no free port between 10000 and 32000")
